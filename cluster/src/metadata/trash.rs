@@ -23,9 +23,9 @@ use roadstead_proto::rpc::state::{Settings, TrashRecord};
 pub use self::plan::{Cursor, Purge, Selection, digests_beginning, next_items, plan_purge};
 pub(crate) use self::read::pinned_since_ms;
 pub use self::read::{
-    TOGETHER_MS, attachments, entries, entry, has_deletion, has_expired_entries, holders_of,
-    indexes_of, is_part, is_pinned_by, pins, referrers_of, removal_of, removed_manifest,
-    returns_with, size, tagged_images, unlinked_blobs,
+    attachments, entries, entry, has_deletion, has_expired_entries, holders_of, indexes_of,
+    is_part, is_pinned_by, pins, referrers_of, removal_of, removed_manifest, returns_with, size,
+    unlinked_blobs,
 };
 pub use self::used::{Use, may_be_used, removed_tag, tagged_repositories, use_of};
 pub use self::walk::{Next, entries_within, walk};

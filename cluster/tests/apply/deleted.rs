@@ -10,14 +10,24 @@ use crate::apply::machine::Machine;
 use crate::apply::{notation, render};
 
 fn at_level(level: u64) -> Machine {
-    Machine::after(&format!("start 1 instance1 7\nstart 2 instance2 7\nlevel {level}"))
+    Machine::after(&format!(
+        "start 1 instance1 7\nstart 2 instance2 7\nlevel {level}"
+    ))
 }
 
 fn row(machine: &Machine, name: &str) -> Option<Deleted> {
-    deleted::with_rows(&machine.state, Some("r"), |view| deleted::of(view, "r", name)).unwrap()
+    deleted::with_rows(&machine.state, Some("r"), |view| {
+        deleted::of(view, "r", name)
+    })
+    .unwrap()
 }
 
-fn execute(machine: &mut Machine, line: &str, unix_ms: u64, change: impl FnOnce(&mut Action)) -> String {
+fn execute(
+    machine: &mut Machine,
+    line: &str,
+    unix_ms: u64,
+    change: impl FnOnce(&mut Action),
+) -> String {
     let mut command = Command {
         unix_ms,
         ..notation::parse(line, 0)
@@ -36,11 +46,16 @@ fn each_removed_tag_and_manifest_gets_a_row_also_from_before_the_level_was_raise
             if raises {
                 machine.given("level 7");
             }
-            let digests = ["one", "two", "three", "four", "a", "b"].map(|it| row(&machine, it).unwrap_or_default().digest);
+            let digests = ["one", "two", "three", "four", "a", "b"]
+                .map(|it| row(&machine, it).unwrap_or_default().digest);
             assert_eq!(digests, ["a", "a", "b", "", "a", ""], "level {level}");
         }
         machine.given("delete-repository r");
-        assert!(["four", "b", "c"].iter().all(|it| row(&machine, it).is_some()));
+        assert!(
+            ["four", "b", "c"]
+                .iter()
+                .all(|it| row(&machine, it).is_some())
+        );
         assert_eq!(deleted::repositories(&machine.state).unwrap(), ["r"]);
     }
 }
@@ -55,7 +70,10 @@ fn a_deletion_is_dated_after_the_push_that_it_removes() {
     });
     execute(&mut machine, "untag t in r", 101, |_| ());
     let row = row(&machine, "t").unwrap();
-    assert_eq!((row.at_unix_ms, row.dated_unix_ms, row.was_copy), (101, 500, true));
+    assert_eq!(
+        (row.at_unix_ms, row.dated_unix_ms, row.was_copy),
+        (101, 500, true)
+    );
 }
 
 #[test]
@@ -67,7 +85,10 @@ fn a_forwarded_deletion_keeps_its_time_and_spares_a_later_push() {
             if let Action::DeleteTag(delete) = action {
                 let origin = "east".to_owned();
                 delete.cause = Cause::Replication.into();
-                delete.forwarded = Some(Forwarded { dated_unix_ms, origin });
+                delete.forwarded = Some(Forwarded {
+                    dated_unix_ms,
+                    origin,
+                });
             }
         });
         let found = row(&machine, "t").map(|it| (it.dated_unix_ms, it.origin));

@@ -366,20 +366,55 @@ fn the_record_of_deletions_keeps_its_field_numbers() {
         is_from_restore: true,
         slot: 6,
     };
-    expect![""].assert_eq(&encoded(&row));
-    expect![""].assert_eq(&encoded(&state::DeletedQueue { first: 1, next: 2 }));
-    let slot = state::DeletedSlot { repository: text("r"), name: text("n"), at_ms: 1 };
-    expect![""].assert_eq(&encoded(&slot));
-    let forwarded = Some(state::Forwarded { dated_unix_ms: 1, origin: text("o") });
-    let forwarding = Some(state::Forwarding { selection: text("s"), after: 1, peer: text("p") });
+    expect![[r#"
+        0a01641201731801200228033004380542016f4801500158
+            06"#]]
+    .assert_eq(&encoded(&row));
+    expect!["08011002"].assert_eq(&encoded(&state::DeletedQueue { first: 1, next: 2 }));
+    let slot = state::DeletedSlot {
+        repository: text("r"),
+        name: text("n"),
+        at_ms: 1,
+    };
+    expect!["0a017212016e1801"].assert_eq(&encoded(&slot));
+    let forwarded = Some(state::Forwarded {
+        dated_unix_ms: 1,
+        origin: text("o"),
+    });
+    let forwarding = Some(state::Forwarding {
+        selection: text("s"),
+        after: 1,
+        peer: text("p"),
+    });
     let fields = [
-        encoded(&metadata::DeleteTag { forwarded: forwarded.clone(), ..Default::default() }),
-        encoded(&metadata::DeleteManifest { forwarded, ..Default::default() }),
-        encoded(&metadata::AdvanceCursor { forwarding: forwarding.clone(), ..Default::default() }),
-        encoded(&state::Cursor { forwarding, ..Default::default() }),
-        encoded(&state::Tag { dated_unix_ms: 1, ..Default::default() }),
-        encoded(&state::Manifest { dated_unix_ms: Some(1), ..Default::default() }),
-        encoded(&state::Deletion { cause: Some(1), ..Default::default() }),
+        encoded(&metadata::DeleteTag {
+            forwarded: forwarded.clone(),
+            ..Default::default()
+        }),
+        encoded(&metadata::DeleteManifest {
+            forwarded,
+            ..Default::default()
+        }),
+        encoded(&metadata::AdvanceCursor {
+            forwarding: forwarding.clone(),
+            ..Default::default()
+        }),
+        encoded(&state::Cursor {
+            forwarding,
+            ..Default::default()
+        }),
+        encoded(&state::Tag {
+            dated_unix_ms: 1,
+            ..Default::default()
+        }),
+        encoded(&state::Manifest {
+            dated_unix_ms: Some(1),
+            ..Default::default()
+        }),
+        encoded(&state::Deletion {
+            cause: Some(1),
+            ..Default::default()
+        }),
     ];
-    expect![""].assert_eq(&fields.join(" "));
+    expect!["825005080112016f 825005080112016f 8250080a017310011a0170 8250080a017310011a0170 805001 805001 805001"].assert_eq(&fields.join(" "));
 }

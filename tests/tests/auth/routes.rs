@@ -24,6 +24,8 @@ const ROUTES: &[(&str, &str, &str, &str, u16)] = &[
     ("Base",      "/v2/",                          "GET HEAD", "login",   200),
     ("Catalog",   "/v2/_catalog",                  "GET HEAD", "catalog", 200),
     ("Tags",      "/v2/team/app/tags/list",        "GET HEAD", "pull",    200),
+    ("Changes",   "/v2/_roadstead/sync/changes",   "GET",      "catalog", 200),
+    ("Sync", "/v2/team/app/_roadstead/sync/listing", "GET",    "pull",    200),
     ("Referrers", "/v2/team/app/referrers/{blob}", "GET HEAD", "pull",    200),
     ("Manifest",  "/v2/team/app/manifests/v1",     "GET HEAD", "pull",    200),
     ("Manifest",  "/v2/team/app/manifests/v1",     "PUT",      "push",    201),

@@ -21,7 +21,7 @@ use crate::metadata::{Fault, View, import, read};
 
 /// Clients and replication remove an image with several requests. Those within this time count as
 /// one removal.
-pub const TOGETHER_MS: u64 = 60_000;
+pub(super) const TOGETHER_MS: u64 = 60_000;
 
 pub(super) fn manifest<V: View + ?Sized>(
     view: &V,
@@ -123,19 +123,6 @@ pub fn referrers_of(
 ) -> Result<Vec<String>, Fault> {
     let found = view.keys(&keys::referrers(repository, subject), &[], usize::MAX)?;
     Ok(found.iter().map(|key| live::last_part(key)).collect())
-}
-
-/// Returns the digests of the tags in the trash of a repository, other than cosign's.
-pub fn tagged_images(view: &dyn View, repository: &str) -> Result<BTreeSet<String>, Fault> {
-    let mut digests = BTreeSet::new();
-    for key in view.keys(&keys::tags(repository, ""), &[], usize::MAX)? {
-        if let Some([_, _, tag, digest]) = live::split(&key)
-            && cosign_subject(tag).is_none()
-        {
-            digests.insert(digest.to_owned());
-        }
-    }
-    Ok(digests)
 }
 
 /// Returns the indexes in the trash that list a manifest.

@@ -57,16 +57,12 @@ pub(crate) struct Walk<D = Document> {
 }
 
 impl<D: Borrow<Document>> Walk<D> {
-    pub(crate) fn empty() -> Self {
-        Self {
-            pending: Vec::new(),
-            seen: HashSet::new(),
-        }
-    }
-
     /// Starts at a manifest that is `depth` levels below its image.
     pub(crate) fn new(root: Reference, depth: usize) -> Self {
-        let mut walk = Self::empty();
+        let mut walk = Self {
+            pending: Vec::new(),
+            seen: HashSet::new(),
+        };
         walk.schedule(vec![root], &Role::Root, depth);
         walk
     }

@@ -239,6 +239,18 @@ impl<'a> ImageCopy<'a> {
                 return self.image(digest, work.times).await.map(drop);
             }
         }
+        // Nothing was downloaded for a manifest that was here, so the source's gate has not decided yet.
+        if self.puller().is_some()
+            && self
+                .listed
+                .is_some_and(|it| it.is_complete() && it.target.manifest(digest).is_some())
+            && self
+                .at_source(name)
+                .await?
+                .is_none_or(|it| it.digest != *digest)
+        {
+            return Ok(());
+        }
         let document = self.required(digest, document).await?;
         match self
             .listed

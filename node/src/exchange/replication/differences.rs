@@ -87,7 +87,7 @@ impl Pass<'_> {
                     error: format!("{cause}; {remedy}"),
                     ..Change::default()
                 };
-                self.report("warn", change);
+                self.report("warn", change).await;
             }
             let mut known = lock(&self.rule.differences);
             match difference.condition {

@@ -175,9 +175,10 @@ impl Pass<'_> {
             arrived,
             items,
         } = repository;
-        let _lane = self.copier.traffic.images.acquire().await;
+        let lane = self.copier.traffic.images.acquire().await;
         let copy = ImageCopy::new(&self.copier, pair).among(listed, arrived);
         let result = self.repeating(|| copy.run(work, place).boxed()).await;
+        drop(lane);
         self.conclude(pair, &work.name, result).await?;
         let findings = std::mem::take(&mut *lock(&copy.findings));
         if findings.is_unwanted {

@@ -20,6 +20,9 @@ pub(super) const PARTS_AT_ONCE: usize = 32;
 /// Tags of one repository that are resolved, examined or deleted concurrently.
 pub(super) const QUESTIONS_AT_ONCE: usize = 16;
 
+/// Steps, and reports of one step, by which a requested run may be ahead of its output.
+pub(super) const REPORTS_AHEAD_MAX: usize = 1_024;
+
 /// Names in one repository beyond which it is compared as a whole.
 pub(super) const FOCUS_MAX: usize = 1_024;
 

@@ -2,7 +2,6 @@
 
 use std::sync::{Arc, Mutex};
 
-use futures::channel::mpsc::{UnboundedSender, unbounded};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use roadstead_cluster::changes::Names;
@@ -12,7 +11,7 @@ use tokio::sync::mpsc;
 use super::Error;
 use super::copier::{Copier, Outcome, Traffic};
 use super::differences::Differences;
-use super::limits::MERGE_REPEATS_MAX;
+use super::limits::{MERGE_REPEATS_MAX, REPORTS_AHEAD_MAX};
 use super::route::Route;
 use crate::base::mutex::lock;
 
@@ -41,7 +40,7 @@ pub(super) struct Pass<'a> {
     /// Whether an operator waits for it. It then fails instead of waiting out a rate limit.
     pub(super) is_requested: bool,
     pub(super) tally: Arc<Mutex<Tally>>,
-    reports: Option<UnboundedSender<Change>>,
+    reports: Option<mpsc::Sender<Change>>,
 }
 
 impl<'a> Pass<'a> {
@@ -51,67 +50,75 @@ impl<'a> Pass<'a> {
         (is_dry_run, listener): (bool, Option<mpsc::Sender<Change>>),
         work: impl FnOnce(Self) -> BoxFuture<'a, Result<(), Error>>,
     ) -> Tally {
-        let (sender, mut reports) = unbounded();
         let mut pass = Self {
             rule,
             copier: Copier::of_rule(rule, is_dry_run),
             is_requested: listener.is_some(),
             tally: Arc::default(),
-            reports: listener.as_ref().map(|_| sender),
+            reports: listener,
         };
-        let tally = Arc::clone(&pass.tally);
-        let run = async move {
-            let result = match rule.remote.recognize().await {
-                Ok(has_listings) => {
-                    pass.copier.traffic = Traffic::new(has_listings);
-                    work(pass.clone()).await
-                }
-                Err(error) => Err(error),
-            };
-            if let Err(error) = result {
-                pass.fail(String::new(), error);
+        let result = match rule.remote.recognize().await {
+            Ok(has_listings) => {
+                pass.copier.traffic = Traffic::new(has_listings);
+                work(pass.clone()).await
             }
+            Err(error) => Err(error),
         };
-        let forward = async {
-            while let (Some(listener), Some(change)) = (&listener, reports.next().await) {
-                // The pass continues without a client that has disconnected.
-                let _ = listener.send(change).await;
-            }
-        };
-        tokio::join!(run, forward);
-        std::mem::take(&mut lock(&tally))
+        if let Err(error) = result {
+            pass.fail(String::new(), error).await;
+        }
+        std::mem::take(&mut lock(&pass.tally))
     }
 
     pub(super) fn is_dry_run(&self) -> bool {
         self.copier.is_dry_run
     }
 
-    /// Runs `limit` steps at a time, and keeps their reports in the order of `items`.
+    /// Runs `limit` steps at a time, and keeps their reports in the order of `items`. A step may
+    /// have to wait for those before it when it reports, so it must hold no permit then.
     pub(super) async fn each<'s, T: Send + 's>(
         &'s self,
         items: Vec<T>,
         limit: usize,
         step: impl Fn(Self, T) -> BoxFuture<'s, Result<(), Error>> + Send + Sync + 's,
     ) -> Result<(), Error> {
-        let (lanes, queue) = unbounded();
-        let begin = move |item| {
-            let mut pass = self.clone();
-            if let Some(reports) = &mut pass.reports {
-                let (sender, lane) = unbounded();
-                *reports = sender;
-                let _ = lanes.unbounded_send(lane);
+        let (lanes, mut queue) = mpsc::channel(REPORTS_AHEAD_MAX);
+        let open = move |item| {
+            let (mut pass, lanes) = (self.clone(), lanes.clone());
+            async move {
+                if let Some(reports) = &mut pass.reports {
+                    let (sender, lane) = mpsc::channel(REPORTS_AHEAD_MAX);
+                    *reports = sender;
+                    let _ = lanes.send(lane).await;
+                }
+                (pass, item)
             }
-            step(pass, item)
         };
         let run = async move {
-            let steps = stream::iter(items).map(begin).buffer_unordered(limit);
-            steps.boxed().try_collect::<()>().await
+            let steps = stream::iter(items)
+                .then(open)
+                .map(|(pass, item)| step(pass, item));
+            steps
+                .buffer_unordered(limit)
+                .boxed()
+                .try_collect::<()>()
+                .await
         };
-        let forward = queue.flatten().for_each(|change| {
-            let _ = self.reports.as_ref().map(|it| it.unbounded_send(change));
-            std::future::ready(())
-        });
+        let forward = async {
+            while let Some(mut lane) = queue.recv().await {
+                while let Some(change) = lane.recv().await {
+                    self.send(change).await;
+                }
+            }
+        };
         tokio::join!(run.boxed(), forward.boxed()).0
+    }
+
+    async fn send(&self, change: Change) {
+        if let Some(reports) = &self.reports {
+            // The pass continues without a client that has disconnected.
+            let _ = reports.send(change).await;
+        }
     }
 
     /// Runs a step again if a list has changed under it, or after a rate limit has ended an upload.
@@ -148,7 +155,7 @@ impl<'a> Pass<'a> {
             Ok(Outcome::Kept(reason)) => ("keep", 0, reason),
             Err(error) if self.rule.is_outage(&error).await => return Err(error),
             Err(error) => {
-                self.fail(target, error);
+                self.fail(target, error).await;
                 return Ok(());
             }
         };
@@ -167,15 +174,13 @@ impl<'a> Pass<'a> {
             error: reason.to_owned(),
             ..Change::default()
         };
-        self.report(action, change);
+        self.report(action, change).await;
         Ok(())
     }
 
-    fn fail(&self, target: String, error: Error) {
-        let mut tally = lock(&self.tally);
-        if error.is_outage() || matches!(&error, Error::Remote(it) if it.is_transient()) {
-            tally.retryable.push(target.clone());
-        }
+    async fn fail(&self, target: String, error: Error) {
+        let is_temporary =
+            error.is_outage() || matches!(&error, Error::Remote(it) if it.is_transient());
         let error = error.to_string();
         tracing::warn!(
             rule = self.rule.config.name,
@@ -183,10 +188,14 @@ impl<'a> Pass<'a> {
             error,
             "replication failed"
         );
-        let separator = if target.is_empty() { "" } else { ": " };
-        if tally.error.is_none() {
-            tally.error = Some(format!("{target}{separator}{error}"));
-            tally.failed.clone_from(&target);
+        {
+            let (mut tally, separator) =
+                (lock(&self.tally), if target.is_empty() { "" } else { ": " });
+            tally.retryable.extend(is_temporary.then(|| target.clone()));
+            if tally.error.is_none() {
+                tally.error = Some(format!("{target}{separator}{error}"));
+                tally.failed.clone_from(&target);
+            }
         }
         self.report(
             "fail",
@@ -195,10 +204,11 @@ impl<'a> Pass<'a> {
                 error,
                 ..Change::default()
             },
-        );
+        )
+        .await;
     }
 
-    pub(super) fn report(&self, action: &'static str, change: Change) {
+    pub(super) async fn report(&self, action: &'static str, change: Change) {
         if !self.is_dry_run() {
             self.rule.counters.count(action);
         }
@@ -207,6 +217,6 @@ impl<'a> Pass<'a> {
             action: action.to_owned(),
             ..change
         };
-        let _ = self.reports.as_ref().map(|it| it.unbounded_send(change));
+        self.send(change).await;
     }
 }

@@ -128,9 +128,12 @@ impl Pass<'_> {
         let names = named.union(&listed).map(|it| (it.clone(), Focus::new()));
         self.synchronize(names.collect(), &(&named - &listed))
             .await?;
-        let tally = lock(&self.tally);
-        let Mismatch { cause, remedy } = match tally.found {
-            _ if tally.error.is_some() => return Ok(is_covered),
+        let (found, has_failed) = {
+            let tally = lock(&self.tally);
+            (tally.found, tally.error.is_some())
+        };
+        let Mismatch { cause, remedy } = match found {
+            _ if has_failed => return Ok(is_covered),
             [false, ..] => Mismatch::of_repositories(rule.config.direction),
             [_, true, false] => Mismatch::OF_TAGS,
             _ => return Ok(is_covered),
@@ -147,7 +150,8 @@ impl Pass<'_> {
                 error: reason,
                 ..Change::default()
             },
-        );
+        )
+        .await;
         Ok(false)
     }
 

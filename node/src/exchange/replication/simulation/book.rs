@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use roadstead_cluster::image;
 use roadstead_cluster::metadata::keys;
 use roadstead_cluster::metadata::view::ViewExt;
-use roadstead_cluster::{image, trash};
 use roadstead_proto::digest_tag::{DigestTag, Suffix};
 use roadstead_proto::rpc::replication::Change;
 
@@ -342,7 +342,9 @@ pub(super) fn check_quiet(world: &mut World, reports: &[Vec<Change>]) {
 type Found = Vec<(&'static str, String)>;
 
 fn is_running(world: &World, site: usize, image: &str) -> bool {
-    !image::users(&world.sites[site].rows, APP, image).unwrap().is_empty()
+    !image::users(&world.sites[site].rows, APP, image)
+        .unwrap()
+        .is_empty()
 }
 
 fn has_condition(world: &World, edge: &Edge, image: &str) -> bool {
@@ -356,10 +358,23 @@ fn check_copies(world: &World, edge: &Edge, report: &[Change], found: &mut Found
         let Some((copy, _)) = target.content.tags.get(tag) else {
             // In two-way replication, the deletion of the target's own tag wins against its copy.
             let remover = target.removals.get(tag).map(|it| it.1);
-            let is_back = |it: &Edge| it.is_push() && it.config.deletes && (it.source, it.target) == (edge.target, edge.source);
-            // So does a deletion that the source has refused.
-            let is_deleted = !edge.is_push() && edge.config.deletes && remover.is_some_and(is_person)
-                || world.edges.iter().any(is_back) && remover.is_some() && is_running(world, edge.source, digest);
+            let is_back = |it: &Edge| {
+                it.is_push()
+                    && it.config.deletes
+                    && (it.source, it.target) == (edge.target, edge.source)
+            };
+            let has_third = world
+                .edges
+                .iter()
+                .filter(|it| it.target == edge.source)
+                .count()
+                > 1;
+            // So does a deletion that the source has refused, or that a third site has undone there.
+            let is_deleted =
+                !edge.is_push() && edge.config.deletes && remover.is_some_and(is_person)
+                    || world.edges.iter().any(is_back)
+                        && remover.is_some()
+                        && (has_third || is_running(world, edge.source, digest));
             if !is_deleted && remover != Some(Who::Retention) {
                 found.push(("rule 6", format!("the target lacks {tag}")));
             }
@@ -480,7 +495,7 @@ fn check_deletions(world: &World, (rule, edge): (usize, &Edge), found: &mut Foun
     }
     for (image, _) in source.dropped.iter().filter(|it| is_person(*it.1)) {
         let runs = |site: usize| is_running(world, site, image);
-        // A push rule finds the image in its trash, and a pull rule by the tag that it has copied.
+        // A rule finds the image by its deleted tag. A pull rule must have copied that.
         let is_found = |(tag, (digest, time)): (&String, &(String, u64))| {
             let row = roadstead_cluster::read::tag(&world.sites[edge.target].rows, APP, tag)
                 .unwrap()
@@ -488,12 +503,7 @@ fn check_deletions(world: &World, (rule, edge): (usize, &Edge), found: &mut Foun
             digest == image
                 && !source.content.tags.contains_key(tag)
                 && source.removals.get(tag).is_some_and(|it| it.0 >= *time)
-                && match edge.is_push() {
-                    true => trash::tagged_images(&world.sites[edge.source].rows, APP)
-                        .unwrap()
-                        .contains(image),
-                    false => row.is_replica && row.pull_rules.contains(&edge.config.name),
-                }
+                && (edge.is_push() || row.is_replica && row.pull_rules.contains(&edge.config.name))
         };
         if runs(edge.target)
             && !runs(edge.source)
