@@ -199,6 +199,7 @@ async fn print_changes(
             "copy" if !current_digest.is_empty() => {
                 format!("({}; the target has {current_digest})", size(bytes))
             }
+            "copy" if !error.is_empty() => format!("({}; {error})", size(bytes)),
             "copy" | "repair" => format!("({})", size(bytes)),
             "keep" if !error.is_empty() => format!("({error})"),
             "keep" => "(the target has a newer one, or needs it)".to_owned(),

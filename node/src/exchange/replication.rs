@@ -305,9 +305,9 @@ impl Replicator {
                 state.behind_since_unix_ms,
                 oldest.map(|event| event.at_unix_ms),
                 pulls.map(|it| {
-                    state
-                        .succeeded_unix_ms
-                        .saturating_add(milliseconds(it.interval))
+                    state.succeeded_unix_ms.saturating_add(
+                        milliseconds(it.interval) * u64::from(cursor.error.is_empty()),
+                    )
                 }),
             ];
             rules.push(RuleStatus {

@@ -6,6 +6,8 @@ use roadstead_tests::proxy::Fault;
 use roadstead_tests::{Proxy, Registry, Setup};
 use serde_json::json;
 
+use crate::auth::fixture::{self as auth, PASSWORD};
+
 use super::scenario::{
     attach, caught_up, changes, eventually, has, note, pull, put, replicating, site, status, url,
 };
@@ -145,4 +147,56 @@ fn a_check_covers_a_referrer_without_its_subject() {
     changes(&source);
     pull(&target.repository("app"), &referrer);
     run_cli(&source, &["replication", "run", "--check"]).expect_exit(0);
+}
+
+#[test]
+fn a_pull_rule_deletes_the_digests_and_repositories_that_a_client_has_deleted() {
+    let source = site();
+    let target = replicating(
+        "pull",
+        &url(&source),
+        json!({ "manual": true, "delete": true }),
+    );
+    let [app, other] = ["app", "other"].map(|name| source.repository(name));
+    let bad = put(&app, "v1", note("bad"));
+    put(&other, "v1", note("other"));
+    changes(&target);
+    put(&app, "v1", note("fix"));
+    app.delete_manifest(bad.digest()).expect(202);
+    run_cli(&source, &["repository", "delete", "other", "--yes"]).expect_exit(0);
+    let report = run_cli(&target, &["replication", "run", "--check"]).expect_exit(8);
+    assert!(report.stdout.contains("other:v1"), "{report:?}");
+    let deleted = format!("delete app@{}", bad.digest());
+    assert_eq!(
+        changes(&target),
+        ["copy app:v1", &deleted, "delete other:v1"]
+    );
+    run_cli(&target, &["replication", "run", "--check"]).expect_exit(0);
+}
+
+#[test]
+fn a_pull_rule_that_loses_one_of_its_repositories_says_so() {
+    let access = |name: &str| {
+        format!(
+            "rules: [{{users: [root], repositories: ['**'], actions: [pull, push]}}, {{users: [reader], repositories: ['{name}'], actions: [pull]}}]"
+        )
+    };
+    let mut source = auth::start(Setup::default().with("access", &access("shop/**")));
+    for name in ["shop/a", "shop/b"] {
+        put(
+            &auth::user(&source, "root").repository(name),
+            "v1",
+            note(name),
+        );
+    }
+    let rule = json!({ "manual": true, "username": "reader", "password": PASSWORD });
+    let target = replicating("pull", &url(&source), rule);
+    assert_eq!(changes(&target).len(), 2);
+    let rules = access("shop/a");
+    source.variable("REGISTRY_ACCESS_RULES", rules.trim_start_matches("rules: "));
+    source.restart();
+    changes(&target);
+    status(&target, |it| it["warnings"].to_string().contains("shop/b"));
+    let report = run_cli(&target, &["replication", "run", "--check"]).expect_exit(1);
+    assert!(report.stdout.contains("shop/b"), "{report:?}");
 }

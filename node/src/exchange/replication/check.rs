@@ -206,7 +206,7 @@ impl Check<'_> {
     async fn repositories(&mut self) -> Result<(), Error> {
         let rule = self.rule;
         rule.remote.recognize().await?;
-        let (named, listed) = (rule.named(), rule.catalog().await?);
+        let (named, mut listed) = (rule.named(), rule.catalog().await?);
         for pattern in rule
             .config
             .repositories
@@ -219,6 +219,12 @@ impl Check<'_> {
                 self.unchecked(pattern.as_str(), reason.to_owned()).await;
             }
         }
+        let unlisted = rule.unlisted(&listed).await?;
+        for name in unlisted.denied {
+            let reason = "the rule has copied it, but its account can no longer read it";
+            self.unchecked(&name, reason.to_owned()).await;
+        }
+        listed.extend(unlisted.gone.into_iter().filter(|_| rule.config.deletes));
         let names = Vec::from_iter(named.union(&listed).cloned());
         let examine = |name: String| async move { (repository(rule, &name).boxed().await, name) };
         let results: Vec<_> = stream::iter(names)

@@ -312,7 +312,7 @@ impl<'a> Comparison<'a> {
     /// A push rule also copies the images that have lost their tag, and referrers without a subject.
     fn untagged(&mut self) {
         let (source, terms) = (&self.listed.source, self.terms);
-        let (held, mut roots) = (held(source), Vec::new());
+        let (held, mut roots) = (held(source, |_, _| true), Vec::new());
         for (name, entry) in source.entries.iter().filter(|_| self.is_push()) {
             let subject = entry.details.subject.as_ref();
             let is_selected = match terms.rule.filters_tags() {

@@ -7,9 +7,10 @@ use roadstead_cluster::metadata::keys;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::{Error, read};
 use roadstead_proto::rpc::replication::RuleStatus;
-use roadstead_proto::{RepositoryGlob, Tag};
+use roadstead_proto::{RepositoryGlob, RepositoryName, Tag};
 use tokio::task::yield_now;
 
+use super::limits::DIFFERENCES_MAX;
 use super::route::Route;
 use super::{Replicator, Rule};
 use crate::base::conditions::catalog::REPLICATION_FAILING;
@@ -51,29 +52,81 @@ impl Mismatch {
     };
 }
 
+/// See [`Route::unlisted`].
+#[derive(Default)]
+pub(super) struct Unlisted {
+    pub(super) denied: Vec<String>,
+    pub(super) gone: BTreeSet<String>,
+}
+
 impl Route {
-    /// Raises a condition for each pattern of a pull rule that has copies here, and no longer matches
-    /// anything in the source's catalog. A catalog silently omits what the account may not read.
-    /// Returns whether there is no such pattern.
-    pub(super) async fn check_patterns(&self, catalog: &BTreeSet<String>) -> Result<bool, Error> {
-        let (name, mut found) = (&self.config.name, Found::default());
-        let wildcards = self.config.repositories.iter();
-        for glob in wildcards.filter(|glob| glob.as_str().contains(['*', '?'])) {
-            if !catalog.iter().any(|it| glob.matches(it)) && self.has_copies(glob).await? {
-                let pattern = glob.as_str();
-                let cause = format!(
-                    "replication rule `{name}` has copied from `{pattern}`, but the source no longer \
-                     lists such a repository"
-                );
-                let condition = found.add(&REPLICATION_FAILING, CLUSTER, cause);
-                condition.key = format!("{name} {pattern}");
-                condition.remedy =
-                    "give the rule's account access again, or remove the pattern".to_owned();
+    /// Returns the repositories from which a pull rule has copied, and which the source's catalog no
+    /// longer lists. A catalog silently omits what the account may not read.
+    pub(super) async fn unlisted(
+        &self,
+        catalog: &BTreeSet<String>,
+    ) -> Result<Unlisted, super::Error> {
+        let (named, mut unlisted, mut last) = (self.named(), Unlisted::default(), None::<String>);
+        while !self.is_push() {
+            let after = last.as_deref();
+            let names = self
+                .local
+                .read(|view| Ok(read::repositories(view, after, PAGE)?.items))?;
+            for name in &names {
+                let source = self.config.source_of(name);
+                let source = source.filter(|it| !catalog.contains(it) && !named.contains(it));
+                if let Some(Ok(source)) = source.map(|it| it.parse::<RepositoryName>())
+                    && self.has_copies(name)?
+                {
+                    match self.source().tags(&source).await {
+                        Err(super::Error::Remote(error)) if error.is_denied() => {
+                            unlisted.denied.push(source.to_string())
+                        }
+                        Err(error) if error.is_outage() => return Err(error),
+                        _ => drop(unlisted.gone.insert(source.to_string())),
+                    }
+                }
             }
+            if names.is_empty() {
+                break;
+            }
+            last = names.last().cloned();
+            yield_now().await;
         }
-        let is_covered = found.0.is_empty();
+        Ok(unlisted)
+    }
+
+    /// Raises a condition for each pattern with copies that no longer matches anything in the catalog,
+    /// and for each other repository that the account can no longer read. Returns whether there is none.
+    pub(super) fn check_patterns(&self, catalog: &BTreeSet<String>, unlisted: &Unlisted) -> bool {
+        let (name, mut found) = (&self.config.name, Found::default());
+        let mut lost = BTreeSet::new();
+        for (source, is_denied) in unlisted
+            .denied
+            .iter()
+            .map(|it| (it, true))
+            .chain(unlisted.gone.iter().map(|it| (it, false)))
+        {
+            let mut globs = self.config.repositories.iter();
+            let emptied = globs
+                .find(|glob| glob.matches(source) && !catalog.iter().any(|it| glob.matches(it)));
+            lost.extend(
+                emptied
+                    .map(RepositoryGlob::as_str)
+                    .or(is_denied.then_some(source)),
+            );
+        }
+        for pattern in lost.iter().take(DIFFERENCES_MAX) {
+            let cause = format!(
+                "replication rule `{name}` has copied from `{pattern}`, but the source no longer \
+                 lists such a repository"
+            );
+            let condition = found.add(&REPLICATION_FAILING, CLUSTER, cause);
+            condition.key = format!("{name} {pattern}");
+            condition.remedy = "give the rule's account access again, or remove the pattern from the rule or exclude the name".to_owned();
+        }
         self.raise("patterns", found);
-        Ok(is_covered)
+        lost.is_empty()
     }
 
     /// The conditions end by themselves if this node stops running the rule.
@@ -84,30 +137,12 @@ impl Route {
             .raise(&source, found, time.min(CONDITION_TIME_MAX));
     }
 
-    async fn has_copies(&self, glob: &RepositoryGlob) -> Result<bool, Error> {
-        let mut last = None::<String>;
-        loop {
-            let after = last.as_deref();
-            let names = self
-                .local
-                .read(|view| Ok(read::repositories(view, after, PAGE)?.items))?;
-            for name in &names {
-                let source = self.config.source_of(name);
-                if source.is_some_and(|source| glob.matches(&source)) {
-                    let tags = self
-                        .local
-                        .read(|view| view.rows(&keys::tags(name), &[], PAGE))?;
-                    if tags.iter().any(|(_, tag)| tag.is_replica) {
-                        return Ok(true);
-                    }
-                }
-            }
-            if names.is_empty() {
-                return Ok(false);
-            }
-            last = names.last().cloned();
-            yield_now().await;
-        }
+    fn has_copies(&self, name: &str) -> Result<bool, Error> {
+        let tags = self
+            .local
+            .read(|view| view.rows(&keys::tags(name), &[], PAGE))?;
+        let mut copies = tags.iter().map(|it| &it.1).filter(|tag| tag.is_replica);
+        Ok(copies.any(|tag| !tag.has_pull_rules || tag.pull_rules.contains(&self.config.name)))
     }
 }
 

@@ -27,7 +27,9 @@ use crate::base::remote_registry::sites::Question;
 use crate::base::remote_registry::{Document, Head};
 
 const BLOCKED: &str = "it is blocked at the target; run `roadstead image delete` there";
-pub(super) const IMMUTABLE: &str = "the source has deleted it, but it is immutable at the target; lift \
+const PROTECTED: &str = "the source has deleted it, but at the target it may be in use or was restored \
+    recently; to remove it now, run `roadstead image delete` there";
+const IMMUTABLE: &str = "the source has deleted it, but it is immutable at the target; lift \
     that rule there until the deletion has arrived, or restore it from the source's trash";
 
 /// Deletions in one repository that run concurrently.
@@ -190,16 +192,26 @@ impl Wave<'_> {
         };
         if is_own {
             Ok(Outcome::Unchanged)
-        } else if state.is_protected {
-            self.pass
-                .suspect(pair, Attachment::referrer(&head.digest, &head.digest));
-            Ok(Outcome::Kept(""))
-        } else if state.is_immutable && item.cause == Cause::Requested {
-            let (reference, subject) = (name.clone(), head.digest);
-            self.pass.suspect(pair, Attachment { reference, subject });
-            Ok(Outcome::Kept(IMMUTABLE))
-        } else if state.is_immutable {
-            Ok(Outcome::Kept(""))
+        } else if state.is_protected || state.is_immutable {
+            let (is_requested, subject) = (item.cause == Cause::Requested, head.digest);
+            if state.is_protected {
+                self.pass
+                    .suspect(pair, Attachment::referrer(&subject, &subject));
+            }
+            if is_requested && matches!(name, Reference::Tag(_)) {
+                self.pass.suspect(
+                    pair,
+                    Attachment {
+                        reference: name.clone(),
+                        subject,
+                    },
+                );
+            }
+            Ok(Outcome::Kept(match state.is_immutable {
+                _ if !is_requested => "",
+                true => IMMUTABLE,
+                false => PROTECTED,
+            }))
         } else {
             self.remove(item, head).await
         }

@@ -14,7 +14,6 @@ use crate::base::conditions::catalog::REPLICATION_FAILING;
 use crate::base::conditions::{CLUSTER, Found};
 use crate::base::image::attachments::Action;
 use crate::base::mutex::lock;
-use crate::base::remote_registry::Head;
 use crate::base::remote_registry::history::{Attachment, Standing};
 use crate::base::remote_registry::sites::Question;
 
@@ -23,7 +22,7 @@ pub(super) const LEFT_OUT: &str = "a signature or other attachment was deleted a
                         or set `force: true` in the rule";
 
 /// An attachment that was left out or deleted. An image that the target has kept is its own referrer, and
-/// an immutable tag is attached to its image.
+/// a tag that it has kept is attached to its image.
 #[derive(Clone)]
 pub(super) struct Difference {
     pair: Pair,
@@ -122,24 +121,35 @@ impl Pass<'_> {
         tag: &Attachment,
     ) -> Result<Option<(String, String)>, Error> {
         let (rule, name) = (self.rule, &tag.reference);
-        let is_kept =
-            |it: Head| it.digest == tag.subject && it.state.is_some_and(|it| it.is_immutable);
-        let remains = rule
-            .target()
-            .resolve(&pair.target, name)
-            .await?
-            .is_some_and(is_kept)
-            && rule.source().resolve(&pair.source, name).await?.is_none();
-        Ok(remains.then(|| {
-            (
-                format!(
-                    "the target of replication rule `{}` keeps {}, which was deleted at the source, because it is immutable",
-                    rule.config.name,
-                    pair.describe(name)
-                ),
-                "lift the immutability rule at the target until the deletion has arrived, or restore the tag from the source's trash".to_owned(),
-            )
-        }))
+        let head = rule.target().resolve(&pair.target, name).await?;
+        let state = head
+            .filter(|it| it.digest == tag.subject)
+            .and_then(|it| it.state)
+            .unwrap_or_default();
+        let is_used = || {
+            rule.target()
+                .confirms(Question::InUse, &pair.target, &tag.subject)
+        };
+        let (reason, remedy) = match () {
+            () if rule.source().resolve(&pair.source, name).await?.is_some() => return Ok(None),
+            () if state.is_immutable => (
+                "is immutable",
+                "lift the immutability rule at the target until the deletion has arrived",
+            ),
+            // An image in use has a condition of its own.
+            () if state.is_protected && !is_used().await? => (
+                "was restored recently, or an in-use source is silent",
+                "run `roadstead image delete` for it at the target",
+            ),
+            () => return Ok(None),
+        };
+        let (rule, image) = (&rule.config.name, pair.describe(name));
+        Ok(Some((
+            format!(
+                "the target of replication rule `{rule}` keeps {image}, which was deleted at the source, because it {reason}"
+            ),
+            format!("{remedy}, or restore the tag from the source's trash"),
+        )))
     }
 
     async fn explain(&self, difference: &Difference) -> Result<Option<(String, String)>, Error> {

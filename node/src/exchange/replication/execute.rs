@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use futures::FutureExt;
 use roadstead_cluster::changes::Names;
 use roadstead_proto::Reference;
+use roadstead_proto::rpc::replication::Change;
 
 use super::Error;
 use super::compare::{Action, Item, Work, compare};
@@ -179,7 +180,27 @@ impl Pass<'_> {
         let copy = ImageCopy::new(&self.copier, pair).among(listed, arrived);
         let result = self.repeating(|| copy.run(work, place).boxed()).await;
         drop(lane);
-        self.conclude(pair, &work.name, result).await?;
+        match result {
+            Ok(Outcome::Copied { bytes })
+                if self.is_dry_run() && listed.target.deletions.contains_key(&work.name) =>
+            {
+                let (target, error) = (
+                    pair.describe(&work.name),
+                    "it was deleted at the target".to_owned(),
+                );
+                self.report(
+                    "copy",
+                    Change {
+                        target,
+                        bytes,
+                        error,
+                        ..Change::default()
+                    },
+                )
+                .await;
+            }
+            result => self.conclude(pair, &work.name, result).await?,
+        }
         let findings = std::mem::take(&mut *lock(&copy.findings));
         if findings.is_unwanted {
             self.revisit(pair, &work.name);

@@ -151,7 +151,9 @@ impl LeaderWorker for Follower {
             .read_local(|view| Ok((events::cursor(view, &name)?, events::bounds(view)?.last)))?;
         if rule.check_current().is_err() {
             return Ok(POLL_INTERVAL);
-        } else if !rule.follows_events() {
+        }
+        rule.record_forwarding(None).await?;
+        if !rule.follows_events() {
             let cursor = cursor.unwrap_or_default();
             self.poll(&cursor).await?;
             let is_due = cursor.position < last
@@ -166,7 +168,6 @@ impl LeaderWorker for Follower {
                 CHANGES_INTERVAL
             });
         }
-        rule.record_forwarding(None).await?;
         if !self.subscription.has_work().await? {
             return Ok(Duration::ZERO);
         } else if rule.obstacle().await?.is_some() {

@@ -15,14 +15,18 @@ use crate::content::registry::{Registry, listing};
 /// The name of a peer that is another product.
 pub(super) const OTHER_PRODUCT: &str = "other";
 
-/// Returns the record of a push rule. A new or changed rule begins at its cursor.
+/// Returns the record of a rule. A new or changed push rule begins at its cursor, and a pull rule when
+/// its record is stored.
 pub(super) fn of(view: &dyn View, rule: &ReplicationRule) -> Result<Forwarding, Fault> {
     let selection = Algorithm::Sha256.digest(rule.deletion_scope().as_bytes());
     let (selection, cursor) = (
         selection.hex(),
         events::cursor(view, &cursor_name(&rule.name))?,
     );
-    let after = cursor.as_ref().map_or(u64::MAX, |it| it.position);
+    let after = cursor
+        .as_ref()
+        .filter(|_| rule.follows_events())
+        .map_or(u64::MAX, |it| it.position);
     let recorded = cursor.and_then(|it| it.forwarding);
     Ok(recorded
         .filter(|it| it.selection == selection)

@@ -28,12 +28,15 @@ pub(super) fn peer(listing: &Listing) -> &str {
     }
 }
 
-/// Returns the manifests that a tag or an index needs.
-pub(super) fn held(listing: &Listing) -> HashSet<&Digest> {
+/// Returns the manifests that an index needs, or a tag that `counts`.
+pub(super) fn held(
+    listing: &Listing,
+    counts: impl Fn(&Reference, &Entry) -> bool,
+) -> HashSet<&Digest> {
     let tags = listing
         .entries
         .iter()
-        .filter(|it| matches!(it.0, Reference::Tag(_)));
+        .filter(|(name, entry)| matches!(name, Reference::Tag(_)) && counts(name, entry));
     let children = listing.entries.values().flat_map(|it| &it.details.children);
     tags.map(|(_, entry)| &entry.digest)
         .chain(children)

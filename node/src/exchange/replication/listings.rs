@@ -158,26 +158,27 @@ pub(super) async fn read(
     let is_relevant = |name: &Reference| matches!(name, Reference::Tag(tag) if rule.config.selects(tag) || is_attachment_tag(tag.as_str()));
     let mut failures = Failures::new();
     // The tag list of a remote reports a missing repository as an error.
-    let mut source = match source.filter(|it| it.exists || rule.is_push()) {
-        Some(listing) => {
-            let tags = listing
-                .entries
-                .keys()
-                .filter_map(|it| it.to_string().parse().ok());
-            pair.tags = Some(tags.collect());
-            listing
-        }
-        None => {
-            let tags = pair.tags.insert(rule.source().tags(&pair.source).await?);
-            let tags = tags
-                .iter()
-                .cloned()
-                .map(Reference::Tag)
-                .filter(is_relevant)
-                .collect();
-            resolved(rule, (rule.source(), &pair.source), tags, &mut failures).await?
-        }
-    };
+    let mut source =
+        match source.filter(|it| it.exists || !it.deletions.is_empty() || rule.is_push()) {
+            Some(listing) => {
+                let tags = listing
+                    .entries
+                    .keys()
+                    .filter_map(|it| it.to_string().parse().ok());
+                pair.tags = Some(tags.collect());
+                listing
+            }
+            None => {
+                let tags = pair.tags.insert(rule.source().tags(&pair.source).await?);
+                let tags = tags
+                    .iter()
+                    .cloned()
+                    .map(Reference::Tag)
+                    .filter(is_relevant)
+                    .collect();
+                resolved(rule, (rule.source(), &pair.source), tags, &mut failures).await?
+            }
+        };
     let mut hidden = BTreeSet::new();
     let mut target = match target {
         Some(listing) if is_whole || source.is_complete() => listing,

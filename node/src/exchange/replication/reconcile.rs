@@ -115,15 +115,17 @@ impl Pass<'_> {
     /// Returns whether the rule has found all that it should select.
     async fn everything(&self) -> Result<bool, Error> {
         let (rule, named) = (self.rule, self.rule.named());
-        let (listed, mut is_covered) = match rule.catalog().await {
+        let (mut listed, mut is_covered) = match rule.catalog().await {
             Ok(listed) => (listed, true),
             Err(error) => {
                 self.note("_catalog".to_owned(), Err(error)).await?;
                 (BTreeSet::new(), false)
             }
         };
-        if is_covered && !rule.is_push() && !self.is_dry_run() {
-            is_covered = rule.check_patterns(&listed).await?;
+        if is_covered && !rule.is_push() {
+            let unlisted = rule.unlisted(&listed).await?;
+            is_covered = self.is_dry_run() || rule.check_patterns(&listed, &unlisted);
+            listed.extend(unlisted.gone.into_iter().filter(|_| rule.config.deletes));
         }
         let names = named.union(&listed).map(|it| (it.clone(), Focus::new()));
         self.synchronize(names.collect(), &(&named - &listed))

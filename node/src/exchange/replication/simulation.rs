@@ -101,6 +101,7 @@ fn record_forwarding(world: &mut World, rule: usize, peer: Option<String>) {
     let (site, name) = (edge.owner(), cursor_name(&edge.config.name));
     let mut forwarding = forwarding::of(&world.sites[site].rows, &edge.config).unwrap();
     forwarding.peer = peer.unwrap_or(forwarding.peer);
+    forwarding.after = forwarding.after.min(world.now_ms);
     let advance = AdvanceCursor {
         name,
         forwarding: Some(forwarding),

@@ -88,7 +88,7 @@ impl Rule {
         }
     }
 
-    /// Stores where a push rule's deletions begin and whom they go to, before its cursor moves on.
+    /// Stores where a rule's deletions begin and whom they go to, before its cursor moves on.
     ///
     /// Another product cannot show that a tag was pushed again, so the deletions up to `done` are not
     /// repeated there.
@@ -108,8 +108,11 @@ impl Rule {
         if wanted.peer == OTHER_PRODUCT && self.config.deletes {
             wanted.after = wanted.after.max(done.unwrap_or(0));
         }
+        if wanted.after == u64::MAX {
+            wanted.after = unix_ms();
+        }
         let is_changed = cursor.is_some_and(|it| it.forwarding.as_ref() != Some(&wanted));
-        if is_changed && level >= DELETED_ROWS && self.follows_events() {
+        if is_changed && level >= DELETED_ROWS {
             self.update(AdvanceCursor {
                 forwarding: Some(wanted),
                 ..AdvanceCursor::default()

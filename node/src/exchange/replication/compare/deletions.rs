@@ -1,6 +1,6 @@
 //! Finds what the source has deleted and the target may still have.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
 use roadstead_proto::digest_tag::cosign_subject;
 use roadstead_proto::rpc::state::Forwarded;
@@ -9,6 +9,7 @@ use roadstead_proto::{Digest, Reference};
 use super::{Action, Terms};
 use crate::base::remote_registry::listing::{Deleter, Deletion, Entry, Listing};
 use crate::config::Direction;
+use crate::exchange::replication::copier::Conflict;
 use crate::exchange::replication::forwarding::passes;
 use crate::exchange::replication::listed::{Listed, held, peer};
 
@@ -22,8 +23,8 @@ pub(in crate::exchange::replication) enum Cause {
     Requested,
     /// The source's retention has removed it.
     Retention,
-    /// `gc.untagged` removed it without knowing the target's pulls, or retention under a policy from an
-    /// export, which may be outdated. What was pushed to the target stays.
+    /// `gc.untagged` removed it without knowing the target's pulls, or retention removed a copy or ran
+    /// under a policy from an export, which may be outdated. What was pushed to the target stays.
     Expired,
     /// The source lacks it and has no listing, so it must confirm the deletion.
     Absent,
@@ -75,7 +76,9 @@ fn item(source: &Listing, terms: &Terms<'_>, name: &Reference, deletion: &Deleti
     let is_push = terms.rule.direction == Direction::Push;
     let cause = match deletion.by {
         Deleter::Client | Deleter::Rule => Cause::Requested,
-        Deleter::Retention if !(is_push && terms.has_copied_policy) => Cause::Retention,
+        Deleter::Retention if !(is_push && (terms.has_copied_policy || deletion.was_copy)) => {
+            Cause::Retention
+        }
         _ => Cause::Expired,
     };
     let origin = match deletion.by {
@@ -105,9 +108,20 @@ pub(super) fn of(listed: &Listed, terms: &Terms<'_>) -> Vec<Action> {
     actions
 }
 
+/// Returns the target's manifests that go with the last tag or index that needs them. A tag that the
+/// rule is about to move does not count.
+fn needed<'a>(Listed { source, target, .. }: &'a Listed, terms: &Terms<'_>) -> HashSet<&'a Digest> {
+    held(target, |tag, theirs| {
+        let ours = source.entries.get(tag);
+        ours.is_none_or(|it| {
+            it.digest == theirs.digest || Conflict::of(terms.rule).keeps(theirs, it)
+        })
+    })
+}
+
 fn pushed(listed: &Listed, terms: &Terms<'_>) -> Vec<Action> {
     let (Listed { source, target, .. }, rule) = (listed, terms.rule);
-    let (held, mut actions) = (held(target), Vec::new());
+    let (held, mut actions) = (needed(listed, terms), Vec::new());
     for (name, deletion) in &source.deletions {
         if !passes(rule, &terms.forwarding, name, deletion)
             || subject_of(name, deletion.subject.as_ref()).is_some()
@@ -139,7 +153,6 @@ fn pushed(listed: &Listed, terms: &Terms<'_>) -> Vec<Action> {
         }
         item.digest = theirs.map(|it| it.digest.clone());
         actions.push(match (name, theirs) {
-            // It goes with the last tag or index that needs it.
             (Reference::Digest(digest), _) if held.contains(digest) => continue,
             (Reference::Digest(_), None) if !target.is_complete() => Action::Delete(item),
             (_, None) if listed.hidden.contains(name) => {
@@ -156,20 +169,32 @@ fn pushed(listed: &Listed, terms: &Terms<'_>) -> Vec<Action> {
     actions
 }
 
-/// A pull rule deletes only the tags that it has copied, and what they alone need.
+/// A pull rule deletes only what it has copied. An untagged image, or the content of a repository that no
+/// longer exists, goes only if a client has deleted it while the rule existed.
 fn pulled(listed: &Listed, terms: &Terms<'_>) -> Vec<Action> {
     let (Listed { source, target, .. }, rule, mut actions) = (listed, terms.rule, Vec::new());
+    let held = needed(listed, terms);
     for (name, theirs) in &target.entries {
-        let is_image_tag = matches!(name, Reference::Tag(tag) if rule.selects(tag) && cosign_subject(tag.as_str()).is_none());
-        if !is_image_tag
+        let deletion = source.deletions.get(name);
+        let is_requested = deletion.is_some_and(|it| {
+            matches!(it.by, Deleter::Client | Deleter::Rule)
+                && it.time > terms.forwarding.after
+                && removes(it, theirs)
+        });
+        let is_selected = match name {
+            Reference::Tag(tag) => rule.selects(tag) && (source.exists || is_requested),
+            Reference::Digest(digest) => is_requested && !held.contains(digest),
+        };
+        if !is_selected
             || source.entries.contains_key(name)
+            || subject_of(name, theirs.details.subject.as_ref()).is_some()
             || theirs.details.is_fallback_index
             || !target.is_copied_by(theirs, &rule.name)
         {
             continue;
         }
         let digest = Some(theirs.digest.clone());
-        actions.push(match source.deletions.get(name) {
+        actions.push(match deletion {
             Some(deletion) if theirs.time <= Some(deletion.time) => Action::Delete(Item {
                 digest,
                 ..item(source, terms, name, deletion)

@@ -244,3 +244,33 @@ fn a_pull_rule_deletes_only_its_own_copies() {
         NOTHING
     );
 }
+
+#[test]
+fn a_deleted_digest_goes_in_the_pass_that_moves_its_tag() {
+    for direction in ["push", "pull"] {
+        let east = site("east").has("v1=b", 6).deleted("a", 5, |_| ());
+        let found = actions(
+            direction,
+            json!({ "delete": true }),
+            east,
+            site("west").has("v1=a", 1),
+        );
+        assert_eq!(found, ["Tag v1", "Delete a"]);
+    }
+}
+
+#[test]
+fn retention_of_a_copy_spares_the_original() {
+    for (was_copy, expected) in [(true, &[][..]), (false, &["Delete v1"])] {
+        let east = site("east").deleted("v1=a", 5, |it| {
+            (it.by, it.was_copy) = (Deleter::Retention, was_copy)
+        });
+        assert_eq!(
+            push(
+                east,
+                site("west").with("v1=a", 1, |it| it.is_copy = Some(false))
+            ),
+            expected
+        );
+    }
+}

@@ -78,7 +78,8 @@ fn distort(listing: &mut Listing, flaw: Flaw, asked: Vec<Reference>) {
             manifests.for_each(|(_, it)| it.passed_to.clear());
         }
         Flaw::OnlyTagsCount => {
-            let held = HashSet::<Digest>::from_iter(held(listing).into_iter().cloned());
+            let held =
+                HashSet::<Digest>::from_iter(held(listing, |_, _| true).into_iter().cloned());
             (listing.entries)
                 .retain(|_, it| held.contains(&it.digest) || it.details.subject.is_some());
         }
