@@ -336,11 +336,7 @@ fn an_image_from_the_trash_of_the_target_follows_the_signatures_of_its_source() 
         revoke(&app, &names);
         drain();
 
-        // A push rule has already brought the images back with these changes.
-        for name in ["app:v1", "app:v2"]
-            .into_iter()
-            .filter(|_| direction == "pull")
-        {
+        for name in ["app:v1", "app:v2"] {
             run_cli(&sites[1], &["trash", "restore", name]).expect_exit(0);
         }
         changes(&sites[owner]);

@@ -327,11 +327,9 @@ impl Creator<'_> {
         let (small, large): (Vec<_>, _) = wanted
             .into_iter()
             .partition(|(_, it)| (1..=SMALL_BLOB_BYTES).contains(&it.1));
-        let small = stream::iter(small)
-            .map(|it| copy(it))
-            .buffer_unordered(LOOKUPS_MAX);
+        let small = stream::iter(small).map(&copy).buffer_unordered(LOOKUPS_MAX);
         let large = stream::iter(large)
-            .map(|it| copy(it))
+            .map(&copy)
             .buffer_unordered(if is_serial { 1 } else { TRANSFERS_MAX });
         small.chain(large).try_collect().await
     }

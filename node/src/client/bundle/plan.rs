@@ -55,7 +55,8 @@ impl<'a> Importer<'a> {
 
     pub(super) async fn check_push(&self) -> Result<(), Error> {
         let check = || unthrottled(|| self.client.check_push(&self.name));
-        Ok(*self.may_push.get_or_try_init(check).await?)
+        self.may_push.get_or_try_init(check).await?;
+        Ok(())
     }
 
     pub(super) fn document(&self, step: &Entry) -> Result<&'a Rc<Document>, Error> {

@@ -176,7 +176,7 @@ impl Search<'_> {
             Some((name.clone(), Rc::new(client.tags(name).await.ok()?)))
         };
         let found: Vec<_> = stream::iter(unread)
-            .map(|it| read(it))
+            .map(&read)
             .buffered(LOOKUPS_MAX)
             .collect()
             .await;
@@ -191,7 +191,7 @@ impl Search<'_> {
                 .map(|_| (name.clone(), Rc::clone(tags)))
         };
         let own: Vec<_> = stream::iter(&found)
-            .map(|it| is_own(it))
+            .map(&is_own)
             .buffered(LOOKUPS_MAX)
             .collect()
             .await;

@@ -255,7 +255,11 @@ impl<'a> Comparison<'a> {
     fn tag(&mut self, tag: &Tag, name: &Reference, ours: &'a Entry, is_in_share: bool) {
         let (rule, digest) = (self.terms.rule, &ours.digest);
         let (mut work, theirs) = (self.work(name, ours), self.listed.target.entries.get(name));
-        if self.withholds(name, ours).is_some() {
+        // A change to the attachments of a deleted image is no reason to bring it back now.
+        let is_incidental = !self.terms.focus.is_empty()
+            && !self.terms.focus.contains(name)
+            && self.listed.target.deletions.contains_key(name);
+        if is_incidental || self.withholds(name, ours).is_some() {
             self.covered.extend(self.listed.members(digest));
             return self.actions.push(Action::Withhold(name.clone()));
         }

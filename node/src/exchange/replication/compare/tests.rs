@@ -68,7 +68,7 @@ impl Site {
 }
 
 fn passed_to(peer: &'static str) -> impl Fn(&mut Deletion) {
-    move |it| drop(it.passed_to.insert(peer.to_owned()))
+    move |it| it.passed_to.extend([peer.to_owned()])
 }
 
 /// Returns the actions of a rule from east to west that has begun after the first event.
