@@ -19,7 +19,7 @@ fn row(machine: &Machine, name: &str) -> Option<Deleted> {
     deleted::with_rows(&machine.state, Some("r"), |view| {
         deleted::of(view, "r", name)
     })
-    .unwrap()
+    .expect("the state is readable")
 }
 
 fn execute(
@@ -32,7 +32,7 @@ fn execute(
         unix_ms,
         ..notation::parse(line, 0)
     };
-    change(command.action.as_mut().unwrap());
+    change(command.action.as_mut().expect("an action"));
     render::response(&machine.execute(&command))
 }
 
