@@ -152,6 +152,8 @@ def refuse_deletion(world, rng):
         for site in (east, west):
             site.set_policy(immutability=immutability)
         digest = east.push(rng, tag)
+        # A check does not pass for a rule that selects nothing.
+        east.push(rng, "stays")
         converge(east, west)
         deleted = rng.choice([[tag], [digest, tag]])
         with outage(world, rng, east):
