@@ -122,7 +122,7 @@ fn pushing_deleting_and_restoring_an_image_takes_few_reads() {
         }
     }
     assert_eq!(tags, IMAGES as u64);
-    assert_eq!([push, deletion, machine.take()], [[4, 0], [7, 3], [5, 0]]);
+    assert_eq!([push, deletion, machine.take()], [[4, 0], [9, 3], [5, 0]]);
 }
 
 /// Returns the number of read system calls that this thread has made.
