@@ -4,18 +4,19 @@
 //! Otherwise, `unheld_since_ms` records when it became unheld, for the policies that expire such
 //! manifests. The collector finds it through a row in `unheld` that is keyed by that time.
 
+mod replica;
+
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{DeleteTag, PutManifest, Response, SetTag};
 use roadstead_proto::rpc::policy::RecordRefusal;
 use roadstead_proto::rpc::state::event::Kind;
-use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::rpc::state::{Contents, Event, Manifest, ManifestBody, Presence, Tag};
 
+use self::replica::{add_pull_rule, is_superseded, tag_time, undoes_revocation, update_push_time};
 use super::deleted::{self, Subject};
 use super::events::event;
 use super::hold::{renew, repository_or_new, retain};
 use super::level;
-use super::limits::PULL_RULES_PER_ROW;
 use super::moment::Moment;
 use super::read::{self, is_deleting};
 use super::refusal::{done, refuse, refuse_with_details};
@@ -143,99 +144,6 @@ pub(super) fn put<V: View + ?Sized>(
     Ok(done())
 }
 
-/// Returns the time of a replicated tag, unless the copy is forced.
-fn tag_time(put: &PutManifest, moment: Moment) -> Option<u64> {
-    let unix_ms = put.replica_unix_ms.filter(|it| *it != u64::MAX)?;
-    Some(deleted::plausible(unix_ms, moment))
-}
-
-/// Returns whether a replicated push contains nothing newer. Such a push emits no event, which ends
-/// any loop between sites. Equal times are ordered by digest, so that all sites choose the same
-/// value.
-fn is_superseded<V: View + ?Sized>(
-    view: &V,
-    put: &PutManifest,
-    is_stored: bool,
-) -> Result<bool, Fault> {
-    let Some(unix_ms) = put.replica_unix_ms else {
-        return Ok(false);
-    };
-    let wins = |row: Tag| {
-        row.digest == put.digest || (row.updated_at_unix_ms, &row.digest) > (unix_ms, &put.digest)
-    };
-    for tag in &put.tags {
-        if !read::tag(view, &put.repository, tag)?.is_some_and(wins) {
-            return Ok(false);
-        }
-    }
-    Ok(is_stored || !put.tags.is_empty())
-}
-
-/// Applies a later push time to tags that already have the digest. If the earlier time was known,
-/// the image was pushed again, so it also arrives again and other sites must learn of it.
-fn update_push_time<V: View + ?Sized>(
-    transaction: &mut Transaction<'_, V>,
-    moment: Moment,
-    put: &PutManifest,
-) -> Result<(), Fault> {
-    let time = put.origin_unix_ms.min(moment.unix_ms);
-    for tag in &put.tags {
-        let row = read::tag(transaction, &put.repository, tag)?;
-        let Some(mut row) = row.filter(|row| row.digest == put.digest) else {
-            continue;
-        };
-        let earlier = crate::retention::push_time(&row);
-        if time <= earlier.unwrap_or(0) {
-            continue;
-        }
-        row.origin_unix_ms = Some(time);
-        if earlier.is_some() {
-            row.updated_at_unix_ms = row.updated_at_unix_ms.max(time);
-            row.pushed_at_ms = Some(moment.now_ms);
-            row.arrived_unix_ms = moment.unix_ms;
-            set_tag(transaction, moment, &put.repository, tag, &row)?;
-        } else {
-            transaction.put(&keys::tag(&put.repository, tag), &row);
-        }
-    }
-    Ok(())
-}
-
-/// Records the proposing pull rule in a replicated referrer, and in the replicated tags that already
-/// have the digest.
-fn add_pull_rule<V: View + ?Sized>(
-    transaction: &mut Transaction<'_, V>,
-    put: &PutManifest,
-) -> Result<(), Fault> {
-    let Some(rule) = transaction.pull_rule.clone() else {
-        return Ok(());
-    };
-    let add = |rules: &mut Vec<String>| {
-        let is_new = !rules.contains(&rule);
-        if is_new {
-            rules.insert(0, rule.clone());
-            rules.truncate(PULL_RULES_PER_ROW);
-        }
-        is_new
-    };
-    if let Some(mut row) = read::manifest(transaction, &put.repository, &put.digest)?
-        && row.has_pull_rules
-        && add(&mut row.pull_rules)
-    {
-        transaction.put(&keys::manifest(&put.repository, &put.digest), &row);
-    }
-    for tag in &put.tags {
-        if let Some(mut row) = read::tag(transaction, &put.repository, tag)?
-            && row.digest == put.digest
-            && row.has_pull_rules
-            && add(&mut row.pull_rules)
-        {
-            transaction.put(&keys::tag(&put.repository, tag), &row);
-        }
-    }
-    Ok(())
-}
-
 /// Tags a stored manifest. Like a push, this is refused if one of its blobs is damaged.
 pub(super) fn tag_undamaged<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
@@ -323,16 +231,6 @@ fn missing_contents<V: View + ?Sized>(
         }
     }
     Ok(missing)
-}
-
-/// Returns whether a referrer is in the trash because a rule deleted it, or without its subject.
-fn undoes_revocation(view: &dyn View, put: &PutManifest) -> Result<bool, Fault> {
-    let Some(removal) = trash::removal_of(view, &put.repository, &put.digest)? else {
-        return Ok(false);
-    };
-    let subject = read::manifest(view, &put.repository, &put.subject)?;
-    Ok(removal.cause() == Cause::Replication
-        || subject.is_some_and(|row| row.pushed_at_unix_ms <= removal.at_unix_ms))
 }
 
 /// Writes the rows of a manifest that is new to the repository, and returns its `Manifest` row.
