@@ -64,9 +64,9 @@ impl Observer for Writes {
         use Action::{Checkpoint, Create, Finish, Put, Write};
         match (action, outcome) {
             (_, Outcome::Failed("no_memory")) => *lock(&self.refused_at) = Some(Instant::now()),
-            (Create | Write | Checkpoint | Finish | Put, Outcome::Failed(kind))
-                if kind != "busy" =>
-            {
+            // These say nothing about the store. A move expects to meet objects that it has copied.
+            (_, Outcome::Failed("busy" | "already_exists")) => {}
+            (Create | Write | Checkpoint | Finish | Put, Outcome::Failed(_)) => {
                 self.has_failed.store(true, Ordering::Relaxed);
             }
             _ => {}
@@ -105,6 +105,15 @@ mod tests {
     use tokio::time::advance;
 
     use super::*;
+
+    #[test]
+    fn an_existing_object_starts_no_probe() {
+        let writes = Writes::new(&Board::default(), Arc::default());
+        for (kind, has_failed) in [("already_exists", false), ("unavailable", true)] {
+            writes.observe("s3", Action::Put, Duration::ZERO, Outcome::Failed(kind));
+            assert_eq!(writes.has_failed.load(Ordering::Relaxed), has_failed);
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_refused_upload_is_reported_for_a_while_and_is_no_store_failure() {
