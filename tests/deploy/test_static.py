@@ -332,7 +332,7 @@ class Chart(unittest.TestCase):
         files = [*DEPLOY.glob("compose/*.yaml"), DEPLOY / "second-site/cronjob.yaml"]
         for text in [render(), *(file.read_text() for file in files)]:
             self.assertIn(f"localhost/roadstead:{version}", text)
-        for page in ("docker.md", "kubernetes.md"):
+        for page in ("installation.md", "kubernetes.md"):
             self.assertEqual(set(re.findall(r"/roadstead:([\d.]+)", (REPOSITORY / "docs/guides" / page).read_text())), {version})
 
 
