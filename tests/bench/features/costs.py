@@ -31,7 +31,7 @@ LAYER_MIB = max(int(512 * SCALE), 24)
 # Whether the connection to the store is encrypted, the hashes of each byte, and the name in the report.
 TRANSPORTS = ((False, 2, "S3"), (True, 1, "S3 with TLS"))
 UPLOADS, UPLOAD_MIB = 200, max(int(12 * SCALE), 1)
-# The memory of a node according to docs/guides/sizing.md.
+# The memory of a node according to docs/guides/cluster.md#memory.
 SIZING_MIB = 512
 
 
@@ -204,7 +204,7 @@ def store_cache(report: Report, directory: Path) -> None:
 
 def store_uploads(report: Report, directory: Path) -> None:
     """200 clients each push a new 12 MiB blob to a new node on MinIO, all at the same time and without retries. Each
-    blob is larger than one part. The target is the memory that the [sizing guide](guides/sizing.md#memory) specifies."""
+    blob is larger than one part. The target is the memory that the [sizing guide](guides/cluster.md#memory) specifies."""
     prefix, barrier = os.urandom(MIB) * UPLOAD_MIB, threading.Barrier(UPLOADS, timeout=120)
     hashed = hashlib.sha256(prefix)
 
