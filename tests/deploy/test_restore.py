@@ -8,7 +8,7 @@ from engine import SYSTEMD_COMMAND, SYSTEMD_OPTIONS, docker
 from harness import code_blocks, packages
 from kit.waiting import wait_for
 
-FUNCTION, STOP, FROM_FILE, FROM_ARCHIVE, START, REPAIR = code_blocks("backup.md", "## Restore under systemd")
+FUNCTION, STOP, FROM_FILE, FROM_ARCHIVE, START, REPAIR = code_blocks("recovery.md", "## Restore under systemd")
 
 
 class Restore(unittest.TestCase):
