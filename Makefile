@@ -251,7 +251,7 @@ bundles: ## Carry signed images between two registries, and exchange layouts wit
 	$(build_test)
 	tests/bundles/run $(ONLY)
 
-sites: ## Follow the guide to a second site with two clusters: drill, failover and failback; requires root
+sites: ## Follow the guide to a second site with two clusters: pairing, failover and failback; requires root
 	@deploy/setup sites $(if $(ROADSTEAD),,build)
 	$(build_test)
 	tests/sites/run $(addprefix -k ,$(ONLY))

@@ -45,7 +45,7 @@ declare -A needs=(
     [soak]="+build +python +distribution"
     [sick]="require_mount +network +python +faketime g++=cc,c++ mount haproxy skopeo prometheus=promtool
         install_tools:crane"
-    [sites]="require_mount +network +python mount haproxy curl jq openssl install_tools:cosign,crane"
+    [sites]="require_mount +network +python mount haproxy curl g++=cc,c++ install_tools:cosign,crane"
     [stores-short]="+test +distribution"
     [moves]="require_mount +stores-short"
     [drivers-short]="+stores-short +venv npm memcached swift=swift-ring-builder swift-proxy=swift-proxy-server

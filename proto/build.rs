@@ -17,6 +17,7 @@ const FILES: &[&str] = &[
     "proto/images.proto",
     "proto/metadata.proto",
     "proto/migration.proto",
+    "proto/pair.proto",
     "proto/peer.proto",
     "proto/policy.proto",
     "proto/state.proto",
@@ -29,6 +30,7 @@ const FILES: &[&str] = &[
     "proto/scans.proto",
     "proto/sessions.proto",
     "proto/settings.proto",
+    "proto/sites.proto",
     "proto/space.proto",
     "proto/signatures.proto",
     "proto/users.proto",
@@ -45,6 +47,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     prost.boxed(".roadstead.metadata.v1.Command.caller");
     prost.boxed(".roadstead.metadata.v1.Command.action.finish_scan");
     prost.boxed(".roadstead.metadata.v1.Command.action.copy_accounts");
+    prost.boxed(".roadstead.metadata.v1.Command.action.change_pair");
     prost.boxed(".roadstead.peer.v1.NodeStatus.report");
     tonic_prost_build::configure().compile_fds_with_config(descriptors, prost)?;
 
@@ -67,6 +70,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     compiler.open_file("proto/robots.proto")?;
     compiler.open_file("proto/scans.proto")?;
     compiler.open_file("proto/sessions.proto")?;
+    compiler.open_file("proto/sites.proto")?;
     compiler.open_file("proto/space.proto")?;
     compiler.open_file("proto/store_move.proto")?;
     compiler.open_file("proto/users.proto")?;

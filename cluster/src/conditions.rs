@@ -85,6 +85,11 @@ impl Board {
         };
     }
 
+    /// Returns the settings that members compare.
+    pub fn settings(&self) -> BTreeMap<String, String> {
+        self.facts().settings.clone()
+    }
+
     /// Reports the next expiry among certificates that the node presents or trusts. Bundles often
     /// keep expired certificates, so those count only if no other is left.
     pub fn set_certificates(

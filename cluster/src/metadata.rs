@@ -54,6 +54,7 @@ pub mod in_use;
 pub mod invariant;
 pub mod limits;
 pub mod notices;
+pub mod pair;
 pub mod policy;
 pub mod project_events;
 pub mod read;

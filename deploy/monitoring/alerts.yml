@@ -231,6 +231,17 @@ groups:
           summary: A replication target is more than 15 minutes behind.
           runbook_url: docs/runbook.md#roadsteadreplicationlag
 
+      - alert: RoadsteadSitePairBehind
+        # A node that is cut off from the leader has outdated values, so all nodes must agree.
+        expr: |
+          min by (job) (roadstead_site_silence_seconds) > 180
+            or min by (job) (roadstead_site_accounts_lag_seconds) > 180
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: The two sites of a pair no longer exchange accounts and revocations.
+          runbook_url: docs/runbook.md#roadsteadsitepairbehind
+
       - alert: RoadsteadInUseSourceSilent
         # A node that is cut off from the leader misses reports, so all nodes must agree.
         expr: min by (job, source) (roadstead_in_use_source_silent) == 1

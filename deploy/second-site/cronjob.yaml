@@ -1,5 +1,5 @@
-# Transfers Roadstead's accounts to the second site. docs/guides/second-site.md describes the Secret
-# "transfer", which has the keys environment, password and ca.pem.
+# Transfers Roadstead's accounts to a second site, until `roadstead site pair` replaces it. The Secret
+# "transfer" has the keys environment (SOURCE, TARGET and ACCOUNT), password and ca.pem.
 apiVersion: v1
 kind: Namespace
 metadata:

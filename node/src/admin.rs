@@ -43,6 +43,7 @@ mod resources;
 mod robots;
 mod service;
 mod sessions;
+mod sites;
 mod space;
 mod status;
 mod store_move;
@@ -80,6 +81,7 @@ use roadstead_proto::rpc::replication::remotes_server::RemotesServer;
 use roadstead_proto::rpc::replication::replication_server::ReplicationServer;
 use roadstead_proto::rpc::resources::resources_server::ResourcesServer;
 use roadstead_proto::rpc::scans::vulnerabilities_server::VulnerabilitiesServer;
+use roadstead_proto::rpc::sites::sites_server::SitesServer;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -342,6 +344,14 @@ impl Administration {
             .add_service(Audited::new(credentials, &metadata))
             .add_service(Audited::new(resources, &metadata))
             .add_service(Audited::new(users, &metadata));
+        if let Some(sites) = identities.sites.clone() {
+            let registry_url = registry_url.clone();
+            let service = SitesServer::new(sites::Service {
+                sites,
+                registry_url,
+            });
+            routes = routes.add_service(Audited::new(service, &metadata));
+        }
         if let Some(service) = migration {
             routes = routes.add_service(Audited::new(MigrationServer::new(service), &metadata));
         }

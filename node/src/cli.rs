@@ -44,6 +44,7 @@ mod resources;
 mod retention;
 mod robots;
 mod scanner;
+mod site;
 mod store;
 mod table;
 mod tags;
@@ -166,7 +167,9 @@ enum Command {
     Webhook(notifications::Arguments),
     /// Manage and run replication rules.
     Replication(replication::Arguments),
-    /// Carry projects, users, robots and the policy to a second site.
+    /// Pair two sites, check the pair, and fail over.
+    Site(site::Arguments),
+    /// Carry projects, users, robots and the policy to a site that is not paired.
     Accounts(resources::accounts::Arguments),
     /// Manage the registries that pull-through caches fetch from, and test connections.
     Upstream(upstream::Arguments),
@@ -285,6 +288,7 @@ fn dispatch(arguments: Vec<OsString>) -> ExitCode {
         Command::Audit(arguments) => remote::run(audit::run(arguments)),
         Command::Webhook(arguments) => remote::run(notifications::run(arguments)),
         Command::Replication(arguments) => remote::run(replication::run(arguments)),
+        Command::Site(arguments) => remote::run(site::run(arguments)),
         Command::Accounts(arguments) => remote::run(resources::accounts::run(arguments)),
         Command::Upstream(arguments) => remote::run(upstream::run(arguments)),
         Command::Upload(arguments) => remote::run(uploads::run(arguments)),

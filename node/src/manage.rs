@@ -8,4 +8,5 @@ pub(crate) mod browse;
 pub(crate) mod descriptions;
 pub(crate) mod promotion;
 pub(crate) mod resources;
+pub(crate) mod sites;
 pub(crate) mod trash;

@@ -99,6 +99,14 @@ pub mod resources {
     }
 }
 
+/// A pair of sites and its service.
+pub mod sites {
+    pub use v1::*;
+    pub mod v1 {
+        include!(concat!(env!("OUT_DIR"), "/roadstead.sites.v1.rs"));
+    }
+}
+
 /// The service for replication to and from other registries.
 pub mod replication {
     pub use v1::*;

@@ -433,6 +433,21 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'roadstead_site_silence_seconds{job="roadstead-ok",instance="a"}', values: '59x90'}
+      - {series: 'roadstead_site_silence_seconds{job="roadstead-ok",instance="cut-off"}', values: '0+60x90'}
+      - {series: 'roadstead_site_silence_seconds{job="roadstead-bad",instance="a"}', values: '0+60x90'}
+      - {series: 'roadstead_site_accounts_lag_seconds{job="roadstead-bad",instance="a"}', values: '0+60x90'}
+    alert_rule_test:
+      - alertname: RoadsteadSitePairBehind
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, severity: warning}
+            exp_annotations:
+              summary: The two sites of a pair no longer exchange accounts and revocations.
+              runbook_url: docs/runbook.md#roadsteadsitepairbehind
+
+  - interval: 1m
+    input_series:
       - {series: 'roadstead_in_use_source_silent{job="roadstead-ok",instance="a",source="prod"}', values: '0x57 1x2 0x30'}
       - {series: 'roadstead_in_use_source_silent{job="roadstead-ok",instance="cut-off",source="prod"}', values: '1x90'}
       - {series: 'roadstead_in_use_source_silent{job="roadstead-bad",instance="a",source="prod"}', values: '0x30 1x60'}

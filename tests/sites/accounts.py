@@ -4,8 +4,10 @@ import base64
 import contextlib
 import json
 import os
+import re
 import tempfile
 import threading
+import urllib.parse
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -20,7 +22,7 @@ class Account:
     """A client that knows one name of the registry, and trusts only the CA of the first site."""
 
     def __init__(self, directory, username, secret):
-        self._directory = directory
+        self._directory, self._username, self._secret = directory, username, secret
         self._home = Path(tempfile.mkdtemp(prefix="client-", dir=directory))
         login = base64.b64encode(f"{username}:{secret}".encode()).decode()
         (self._home / "config.json").write_text(json.dumps({"auths": {SHARED_NAME: {"auth": login}}}))
@@ -68,6 +70,20 @@ class Account:
     def refusal(self, name):
         """Returns the error of a pull that must fail."""
         return self.crane("manifest", name, statuses=[1]).stderr
+
+    def create_token(self):
+        """Signs in to the web UI, and returns an account with a new personal token."""
+
+        def submit(path, **fields):
+            curl = ["curl", "-fsS", "--noproxy", "*", "-b", self._home / "cookies", "-c", self._home / "cookies"]
+            curl += ["--cacert", self._directory / "east/ca/https-ca.pem"]
+            form = self.run(*curl, f"https://{SHARED_NAME}/ui/login").stdout
+            fields["csrf"] = re.search('name="csrf" value="([^"]*)"', form)[1]
+            return self.run(*curl, "--data", urllib.parse.urlencode(fields), f"https://{SHARED_NAME}/ui/{path}").stdout
+
+        submit("login", username=self._username, password=self._secret)
+        page = submit("tokens", description="laptop", lifetime="86400")
+        return Account(self._directory, "token", re.search(r"rsp_[\w-]+", page)[0])
 
     def tags(self):
         """Returns every `REPOSITORY:TAG` of the registry."""

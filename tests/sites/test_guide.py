@@ -6,24 +6,30 @@ import re
 import shutil
 import tempfile
 import textwrap
+import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import credentials
 from accounts import Account
 from kit.processes import BINARY, execute
-from kit.waiting import until, wait_for
+from kit.waiting import until
 from machines import Network, Site
 
 HERE = Path(__file__).resolve().parent
 GUIDE = HERE.parents[1] / "docs/guides/second-site.md"
-CRONJOB = HERE.parents[1] / "deploy/second-site/cronjob.yaml"
 REFUSED = 7
 TEAM = [
     {"kind": "User", "name": credentials.USER, "passwordhash": credentials.HASH},
     {"kind": "Group", "name": "readers", "members": [credentials.USER]},
     {"kind": "Project", "name": "prod", "members": [{"group": "readers", "role": "guest"}]},
 ]
+POLICY = {
+    "signatures": [{"repositories": ["prod/**"], "cosign": {"keys": ["cosign.pub"]}}],
+    "retention": [{"repositories": ["nightly/**"], "keep": {"last": 1}}],
+}
+PROJECTS, ROBOTS_EACH, IDLE_SECONDS = 500, 4, 30
 
 
 def blocks(heading, language):
@@ -34,9 +40,8 @@ def blocks(heading, language):
 
 
 def configure(file):
-    """Adds the guide's sections to a `setup.yml`, in place of its `access` section."""
-    sections = blocks("Prepare both sites", "yaml").removeprefix("config:\n")
-    file.write_text(re.sub(r"^  access:\n(    .*\n)+", sections, file.read_text(), flags=re.M))
+    """Adds the guide's section to the `config` of a `setup.yml`."""
+    file.write_text(re.sub(r"^config:\n", blocks("Prepare both sites", "yaml"), file.read_text(), flags=re.M))
 
 
 class Guide(unittest.TestCase):
@@ -53,14 +58,12 @@ class Guide(unittest.TestCase):
             print(f"the logs are in {self.directory}")
 
     def setUp(self):
-        self.network = Network(self.addCleanup)
+        self.network = Network(self.addCleanup, self.directory)
         self.east = Site(self.addCleanup, self.network, self.directory, "east")
         self.west = Site(self.addCleanup, self.network, self.directory, "west")
         self.network.point_at(self.east)
-        programs = self.directory / "bin"
-        programs.mkdir()
-        for name, target in {"roadstead": BINARY, "systemctl": HERE / "systemctl", "sudo": "/usr/bin/env"}.items():
-            (programs / name).symlink_to(target)
+        (self.directory / "bin").mkdir()
+        (self.directory / "bin/roadstead").symlink_to(BINARY)
 
         for site in (self.east, self.west):
             configure(site.setup / "setup.yml")
@@ -69,8 +72,7 @@ class Guide(unittest.TestCase):
         self.west.start()
         self.follow("Log in")
         self.populate()
-        self.follow("Connect the sites")
-        self.follow("Start the timer")
+        self.follow("Pair the sites")
 
     def shell(self, script, **options):
         variables = {"PATH": f"{self.directory}/bin:{os.environ['PATH']}", "HOME": self.directory}
@@ -80,7 +82,9 @@ class Guide(unittest.TestCase):
         return result
 
     def follow(self, heading):
+        started = time.monotonic()
         self.shell(blocks(heading, "sh"))
+        print(f"\n  {heading}: {time.monotonic() - started:.1f} s", end=" ")
 
     def admin(self, site, command, **options):
         return self.shell(f"roadstead {command} --context {site.name}", **options).stdout
@@ -89,39 +93,22 @@ class Guide(unittest.TestCase):
         login = json.loads(self.admin(site, f"robot {command} --output json"))
         return Account(self.directory, login["username"], login["secret"])
 
-    def replicator(self, site):
+    def tags(self, site):
         self.network.point_at(site)
-        login = json.loads((self.directory / "replicator.json").read_text())
-        return Account(self.directory, login["username"], login["secret"])
-
-    def fire_timer(self):
-        self.shell("if systemctl is-enabled roadstead-accounts.timer; then systemctl start roadstead-accounts.service; fi")
-
-    def run_cronjob(self, **options):
-        """Runs the job's script, with the files of the guide's Secret at the path of its volume."""
-        manifest = CRONJOB.read_text()
-        volumes = dict(re.findall(r"name: (\w+), mountPath: (/run/\w+)", manifest))
-        for path in volumes.values():
-            Path(path).mkdir()
-        try:
-            for name in re.findall(r"--from-file=(\S+)", blocks("Use a CronJob instead", "sh")):
-                shutil.copy(self.directory / name, volumes["settings"])
-            script = re.search(r"- \|\n(.*?)^ +resources:", manifest, re.M | re.S)[1]
-            return self.shell("sh -eu", stdin=script, **options)
-        finally:
-            for path in volumes.values():
-                shutil.rmtree(path)
+        return self.builder.tags()
 
     def populate(self):
         """Gives east the accounts and images of a registry that is in service."""
         self.admin(self.east, "apply -f -", stdin=json.dumps(TEAM))
         self.user = Account(self.directory, credentials.USER, credentials.PASSWORD)
+        self.token = self.user.create_token()
         self.builder = self.robot(self.east, "create ci --grant '**:push,delete'")
         self.builder.run("cosign", "generate-key-pair")
-        (self.directory / "policy.yml").write_text(blocks("Connect the sites", "yaml"))
+        (self.directory / "policy.yml").write_text(json.dumps(POLICY))
         self.admin(self.east, "policy apply policy.yml")
         self.releases = {name: self.builder.release(name) for name in ("prod/web:1", "prod/web:old", "prod/web:latest")}
         self.builder.push("prod/web:unsigned")
+        self.builder.push("nightly/app:1")
         withdrawn = self.builder.release("prod/web:withdrawn")
         self.blocked = {"prod/web:withdrawn", f"prod/web:{withdrawn.replace(':', '-')}.sig"}
 
@@ -135,12 +122,9 @@ class Guide(unittest.TestCase):
         self.assertRegex(self.runtime.refusal("prod/web:withdrawn"), self.refusal_of_blocked)
 
     def drill(self):
-        check = "roadstead replication run to-west --check --context east"
-        wait_for("the first copy is complete", lambda: self.shell(check))
-        # Only the service can bring these two changes to west.
         self.runtime = self.robot(self.east, "create prod+runtime --grant 'prod/**:pull'")
         self.admin(self.east, "image block prod/web:withdrawn --reason compromised")
-        self.follow("Run a drill")
+        self.follow("Check the pair")
         self.network.point_at(self.west)
         self.assert_serves()
         self.releases["prod/web:drill"] = self.builder.release("prod/web:drill")
@@ -156,6 +140,7 @@ class Guide(unittest.TestCase):
         self.follow("Fail over")
         self.network.point_at(self.west)
         self.assert_serves()
+        self.assertEqual(self.token.pull("prod/web:1"), self.releases["prod/web:1"])
         return pushed
 
     def work_at_west(self):
@@ -165,63 +150,129 @@ class Guide(unittest.TestCase):
             self.releases[name] = self.builder.release(name)
         self.builder.crane("delete", "prod/web:old")
         del self.releases["prod/web:old"]
-        self.revoked = self.runtime
+        self.builder.push("nightly/app:2")
+        self.admin(self.west, "retention run")
+        self.admin(self.west, f"user revoke {credentials.USER}")
+        self.revoked, self.token = [self.runtime, self.token], self.user.create_token()
         self.runtime = self.robot(self.west, "rotate prod+runtime")
         self.assert_keeps_the_changes()
 
+    def assert_refuses_the_revoked(self):
+        for account in self.revoked:
+            self.assertIn("UNAUTHORIZED", account.refusal("prod/web:1"))
+
     def assert_keeps_the_changes(self):
         self.assert_serves()
-        self.assertIn("UNAUTHORIZED", self.revoked.refusal("prod/web:1"))
+        self.assert_refuses_the_revoked()
+        self.assertEqual(self.token.pull("prod/web:1"), self.releases["prod/web:1"])
         self.assertIn("MANIFEST_UNKNOWN", self.runtime.refusal("prod/web:old"))
 
-    def assert_agree(self, builds):
+    def fail_back(self, builds):
+        """Promotes east while clients push to west. Afterwards both sites have everything."""
+        with self.builder.load("builds/late") as (pushed, errors):
+            until("the load has pushed images", lambda: errors or len(pushed) >= 4)
+            before = dict(pushed)
+            self.follow("Fail back")
+        self.assertEqual(errors, [])
+        self.network.point_at(self.east)
+        self.assertEqual({name: self.builder.pull(name) for name in before}, before)
+        self.admin(self.east, "retention run")
+        self.follow("Check the pair")
         # A rule does not copy an image that both sites have blocked.
-        self.assertLessEqual(self.replicator(self.east).tags() ^ self.replicator(self.west).tags(), self.blocked)
-        for site in (self.west, self.east):
+        self.assertLessEqual(self.tags(self.east) ^ self.tags(self.west), self.blocked | {"nightly/app:1"})
+        self.assertNotIn("nightly/app:1", self.tags(self.east))
+        for site in (self.east, self.west):
             self.network.point_at(site)
             self.assert_keeps_the_changes()
-            self.assertEqual({name: self.builder.pull(name) for name in builds}, builds)
+            self.assertEqual({name: self.builder.pull(name) for name in builds | pushed}, builds | pushed)
 
-    def assert_west_follows(self, transfer):
-        """A new image and a rotation at east reach west again."""
-        digest = self.builder.release("prod/web:3")
-        rotated = self.robot(self.east, "rotate prod+runtime")
-        transfer()
-        self.network.point_at(self.west)
-        self.assertEqual(wait_for("west has the image", lambda: rotated.pull("prod/web:3")), digest)
-        self.assertIn("UNAUTHORIZED", self.runtime.refusal("prod/web:3"))
+    def roles(self, site):
+        status = json.loads(self.admin(site, "site status --output json"))
+        return {it["name"]: it["role"] for it in status["sites"]}
 
     def test_east_returns_with_its_data(self):
         self.drill()
         builds = self.lose_east()
         self.work_at_west()
-
-        # The worse order: east reconciles, as after every election, before west can pass on the deletion.
-        self.east.start_nodes()
-        wait_for("east has reconciled", lambda: self.east.on_node("replication", "run", "to-west"))
-        self.east.start_balancer()
-        # If the failover had left the timer running, this would undo the rotation.
-        self.fire_timer()
-        self.follow("Log in")
-        self.follow("If east has its data")
-        self.follow("Return to east")
-        self.assert_agree(builds)
-        self.assert_west_follows(self.fire_timer)
+        self.east.start()
+        self.network.point_at(self.east)
+        self.assert_refuses_the_revoked()
+        self.network.point_at(self.west)
+        self.fail_back(builds)
 
     def test_east_is_rebuilt_empty(self):
         self.drill()
         builds = self.lose_east()
-        copied = self.replicator(self.west).tags() & builds.keys()
+        copied = self.tags(self.west) & builds.keys()
         self.work_at_west()
 
         self.east.erase()
         self.refusal_of_blocked += "|MANIFEST_UNKNOWN"
         self.east.start()
-        # A transfer that nobody has stopped must not empty west.
-        self.assertIn("--new-origin", self.run_cronjob(statuses=[REFUSED]).stderr)
-        self.shell("systemctl start roadstead-accounts.service", statuses=[REFUSED])
         self.follow("Log in")
-        self.follow("If east is empty")
-        self.follow("Return to east")
-        self.assert_agree({name: builds[name] for name in copied})
-        self.assert_west_follows(self.run_cronjob)
+        # The command of the first day must not empty west.
+        self.assertIn("--context west", self.shell(blocks("Pair the sites", "sh"), statuses=[REFUSED]).stderr)
+        self.follow("Rebuild a lost site")
+        self.fail_back({name: builds[name] for name in copied})
+
+    def test_both_sites_are_promoted(self):
+        self.drill()
+        sites = (self.east, self.west)
+        with self.builder.load("builds/app") as (pushed, errors), self.network.cut(*sites):
+            for site in sites:
+                self.admin(site, "site promote --force")
+                self.admin(site, f"project create {site.name}")
+            self.admin(self.east, "robot delete prod+runtime")
+        self.assertEqual(errors, [])
+        until("the sites know of the conflict", lambda: "both sites" in self.admin(self.west, "site status"))
+        self.assertIn("--force", self.shell("roadstead site promote --context west", statuses=[REFUSED]).stderr)
+        for site in sites:
+            self.admin(site, f"project show {site.name}")
+        self.admin(self.west, "site promote --force")
+        self.admin(self.east, "site promote")
+        self.assertEqual([it for it in ("east", "west") if it in self.admin(self.east, "project list")], ["west"])
+        for site in sites:
+            self.assertLessEqual(pushed.keys(), self.tags(site))
+            self.assertIn("UNAUTHORIZED", self.runtime.refusal("prod/web:1"))
+
+    def test_a_leader_dies_during_a_promotion(self):
+        self.drill()
+        rounds = [(self.west, self.west), (self.east, self.west), (self.west, self.east), (self.east, self.east)]
+        for number, (promoted, victim) in enumerate(rounds):
+            primary, leader = self.east if promoted is self.west else self.west, victim.leader()
+            self.admin(primary, f"project create round{number}")
+            with self.builder.load(f"builds/round{number}") as (pushed, _), ThreadPoolExecutor() as pool:
+                until("the load has pushed an image", lambda pushed=pushed: pushed)
+                before, promotion = set(pushed), pool.submit(self.admin, promoted, "site promote")
+                # Each round meets another step of the promotion.
+                time.sleep(0.3 + 0.3 * number)
+                victim.kill(leader)
+                promotion.result()
+            victim.start()
+            self.assertEqual(self.roles(promoted), {promoted.name: "primary", primary.name: "follower"})
+            self.admin(promoted, f"project show round{number}")
+            self.assertLessEqual(before, self.tags(promoted))
+
+    def test_a_large_pair_passes_on_a_revocation_and_then_rests(self):
+        projects = [f"team{number}" for number in range(PROJECTS)]
+        documents = [{"kind": "Project", "name": name} for name in projects]
+        for name in projects:
+            grants = [{"repository": f"{name}/**", "actions": ["push"]}]
+            documents += [{"kind": "Robot", "name": f"{name}+ci{it}", "grants": grants} for it in range(ROBOTS_EACH)]
+        self.admin(self.east, "apply -f -", stdin=json.dumps(documents))
+        self.drill()
+        self.admin(self.west, f"project show {projects[-1]}")
+        self.network.point_at(self.west)
+        started = time.monotonic()
+        self.admin(self.east, "robot delete prod+runtime")
+        until("west refuses the robot", lambda: self.runtime.crane("manifest", "prod/web:1", statuses=[0, 1]).returncode)
+        print(f"\n  a revocation arrives: {time.monotonic() - started:.1f} s", end=" ")
+        self.follow("Check the pair")
+
+        def entries():
+            return sum(max(it["status"]["last_applied_index"] for it in site.members()) for site in (self.east, self.west))
+
+        before = entries()
+        time.sleep(IDLE_SECONDS)
+        # Fewer than one for each request between the sites.
+        self.assertLess(entries() - before, IDLE_SECONDS / 2)

@@ -9,6 +9,7 @@ pub(crate) mod fixture;
 mod interfaces;
 mod isolation;
 mod ownership;
+pub(crate) mod pair;
 mod policy;
 mod roles;
 mod second_site;

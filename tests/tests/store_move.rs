@@ -5,4 +5,4 @@ mod content;
 mod phases;
 mod recovery;
 mod refusals;
-mod scenario;
+pub(crate) mod scenario;

@@ -248,6 +248,7 @@ fn needs_origin(action: &Action) -> bool {
         | Action::RenewTrash(_)
         | Action::AcceptRestore(_)
         | Action::CopyAccounts(_)
+        | Action::ChangePair(_)
         | Action::RecordComparison(_)
         | Action::RecordRefusal(_)
         | Action::LeaseScan(_)

@@ -141,17 +141,29 @@ pub(super) fn bind<V: View + ?Sized>(
     subject: &str,
 ) -> Result<(), Fault> {
     remove(transaction, user)?;
-    if !subject.is_empty() {
-        let counter = keys::accounts::count();
+    if subject.is_empty() {
+        return Ok(());
+    }
+    let account = Account {
+        subject: subject.to_owned(),
+        ..Account::default()
+    };
+    store(transaction, user, &account)
+}
+
+/// Creates or replaces an account.
+pub(super) fn store<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    user: &str,
+    account: &Account,
+) -> Result<(), Fault> {
+    let (key, counter) = (keys::accounts::account(user), keys::accounts::count());
+    if !transaction.has(&key)? {
         let mut count = transaction.row(&counter)?.unwrap_or_default();
         count.value += 1;
         transaction.put(&counter, &count);
-        let account = Account {
-            subject: subject.to_owned(),
-            ..Account::default()
-        };
-        transaction.put(&keys::accounts::account(user), &account);
     }
+    transaction.put(&key, account);
     Ok(())
 }
 
@@ -200,7 +212,7 @@ fn audit_entry(change: &Change, has_provenance: bool) -> Option<(&'static str, S
 }
 
 /// The directory decides who has a name, but a successor gets no credential of the former entry.
-fn tie_to_entry(account: &mut Account, subject: &str) {
+pub(super) fn tie_to_entry(account: &mut Account, subject: &str) {
     if !account.subject.is_empty() && account.subject != subject {
         account.sessions.clear();
         account.tokens.clear();

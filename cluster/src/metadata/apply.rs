@@ -12,7 +12,7 @@ use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{
     accounts, activity, blob, collection, command_level, deletion, events, forced, import, in_use,
-    keys, level, manifest, membership, policy, read, repository, request, retention, robot,
+    keys, level, manifest, membership, pair, policy, read, repository, request, retention, robot,
     signing_key, trash, upload, usage,
 };
 
@@ -70,14 +70,24 @@ fn execute_once<V: View + ?Sized>(
     action: &Action,
 ) -> Result<Response, Fault> {
     let Some(origin) = &command.origin else {
-        return dispatch(transaction, moment, action);
+        return execute(transaction, moment, action);
     };
     if let Some(recorded) = request::admit(transaction, origin)? {
         return Ok(recorded);
     }
-    let response = dispatch(transaction, moment, action)?;
+    let response = execute(transaction, moment, action)?;
     request::remember(transaction, origin, &response);
     Ok(response)
+}
+
+fn execute<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    moment: Moment,
+    action: &Action,
+) -> Result<Response, Fault> {
+    pair::departures::observe(transaction, moment, action, |transaction| {
+        dispatch(transaction, moment, action)
+    })
 }
 
 fn dispatch<V: View + ?Sized>(
@@ -138,6 +148,7 @@ fn dispatch<V: View + ?Sized>(
             super::resources::change::apply(transaction, moment, change)
         }
         Action::CopyAccounts(copy) => super::resources::export::apply(transaction, moment, copy),
+        Action::ChangePair(change) => pair::change(transaction, moment, change),
 
         Action::OpenCursor(open) => events::open_cursor(transaction, &open.name),
         Action::AdvanceCursor(advance) => events::advance_cursor(transaction, advance),

@@ -168,6 +168,7 @@ impl<'a> Amendment<'a> {
         imported::carry_withdrawals(&mut self.state, view)?;
         super::resources::deleted::carry(&mut self.state, view)?;
         super::resources::export::carry(&mut self.state, view)?;
+        super::pair::carry(&mut self.state, view)?;
         self.resources(later)?;
         self.global_blocklist(view)?;
         self.sources(view)?;

@@ -17,6 +17,14 @@ pub(crate) fn required_by(action: &Action) -> u64 {
         },
         Action::AdvanceCursor(it) if it.forwarding.is_some() => level::DELETED_ROWS,
         Action::RecordRefusal(_) => level::UPSTREAM_REFUSALS,
+        Action::ChangePair(_) => level::SITE_PAIRS,
+        Action::CopyAccounts(it)
+            if it.basis.is_some()
+                || !it.revocations.is_empty()
+                || it.export.iter().any(|export| export.interval_ms > 0) =>
+        {
+            level::SITE_PAIRS
+        }
         _ => level::BASE,
     }
 }

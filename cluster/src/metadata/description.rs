@@ -15,7 +15,7 @@ use super::moment::Moment;
 use super::read;
 use super::refusal::{refuse, respond};
 use super::transaction::Transaction;
-use super::view::{Fault, View, ViewExt};
+use super::view::{Fault, View, ViewExt, for_each};
 
 /// Returns a repository's description, which is empty if it has none, or `None` if the repository
 /// does not exist.
@@ -24,6 +24,14 @@ pub fn get<V: View + ?Sized>(view: &V, repository: &str) -> Result<Option<Descri
         return Ok(None);
     }
     Ok(Some(view.row(&keys::live(repository))?.unwrap_or_default()))
+}
+
+/// Visits each repository that has a description, with its text.
+pub fn for_all(view: &dyn View, mut visit: impl FnMut(String, &str)) -> Result<(), Fault> {
+    for_each(view, &keys::all_live(), Vec::new(), |key, row| {
+        visit(all::last_part(key), &row.text);
+        Ok(())
+    })
 }
 
 pub(super) fn set<V: View + ?Sized>(

@@ -11,6 +11,7 @@ pub(crate) mod deliveries;
 pub(crate) mod description;
 pub mod import;
 pub(crate) mod in_use;
+pub(crate) mod pair;
 pub mod policy;
 pub(crate) mod project_events;
 pub(crate) mod resources;

@@ -230,3 +230,13 @@ pub(super) const CLOCK_AHEAD_MAX_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// Events that are searched for the changes since a position. After more, everything is compared.
 pub(super) const EVENTS_SINCE_POSITION_MAX: u64 = 10_000;
+
+/// The changes that wait for the other site of a pair. The oldest is dropped for a new one.
+pub(crate) const PAIR_QUEUE_MAX: u64 = 100_000;
+
+/// The queued changes in one message, and the size after which it takes no further one.
+pub(crate) const PAIR_CHANGES_MAX: usize = 256;
+pub(crate) const PAIR_CHANGES_BYTES: usize = 1 << 20;
+
+/// How old the stored report of the other site may be while nothing changes.
+pub const PAIR_REPORT_MS: u64 = 60_000;

@@ -81,10 +81,11 @@ fn sample_index(action: &Action) -> usize {
         Action::CopyAccounts(_) => 69,
         Action::RecordComparison(_) => 70,
         Action::RecordRefusal(_) => 71,
+        Action::ChangePair(_) => 72,
     }
 }
 
-const ACTIONS: usize = 72;
+const ACTIONS: usize = 73;
 
 pub(super) fn owner() -> Option<Owner> {
     Some(Owner { node: 3, boot: 5 })
@@ -490,7 +491,7 @@ pub(super) fn samples() -> Vec<Action> {
             }),
         ],
         crate::golden::exports::actions(),
-        vec![crate::golden::gate::refusal()],
+        vec![crate::golden::gate::refusal(), crate::golden::pair::join()],
     ]
     .concat()
 }

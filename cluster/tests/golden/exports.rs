@@ -26,6 +26,7 @@ fn copy(edit: fn(&mut CopyAccounts)) -> Action {
             origin: "o".into(),
             exported_at_unix_ms: 5,
             blocked_images: vec!["b".into()],
+            interval_ms: 0,
         }),
         resources: Some(ChangeResources {
             revision: 0,
@@ -44,6 +45,7 @@ fn copy(edit: fn(&mut CopyAccounts)) -> Action {
         policy: Some(Default::default()),
         deleted: Vec::from_iter(changes().remove(1).resource),
         withdrawn: vec!["w".into()],
+        ..CopyAccounts::default()
     };
     edit(&mut command);
     Action::CopyAccounts(Box::new(command))

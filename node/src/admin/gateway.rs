@@ -31,6 +31,7 @@ use crate::auth::{
 use crate::base::net::traffic::Traffic;
 use crate::config::Role;
 use crate::content::audit::field;
+use crate::manage::sites::Sites;
 
 /// The registry's identities, as the admin API uses them. The default has none.
 #[derive(Default)]
@@ -38,6 +39,8 @@ pub(crate) struct Identities {
     pub(crate) authenticator: Option<Arc<Authenticator>>,
     pub(crate) clients: Clients,
     pub(crate) refusals: Refusals,
+    /// The pair, whose other site may have revoked credentials.
+    pub(crate) sites: Option<Sites>,
     /// `storage.delete.enabled`
     pub(crate) is_delete_enabled: bool,
 }
@@ -223,6 +226,9 @@ impl Gateway {
     async fn authenticate(&self, head: &Parts) -> Result<Principal, AuthError> {
         let authenticator = self.identities.authenticator.as_ref();
         let authenticator = authenticator.ok_or(AuthError::Required)?;
+        if let Some(sites) = &self.identities.sites {
+            sites.started().await;
+        }
         let intent = if audit::is_query(head.uri.path()) {
             Intent::Read
         } else {

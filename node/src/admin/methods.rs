@@ -229,6 +229,12 @@ pub(super) const SERVICES: &[(&str, Methods)] = &[
         ("GetOverview", or_member(VIEWER), Any),
         ("RetireScanner", ADMIN, Any),
     ]),
+    ("roadstead.sites.v1.Sites", &[
+        ("GetSiteStatus", VIEWER, Any),
+        ("PairSite", ADMIN_LOGIN, Any),
+        ("PromoteSite", ADMIN, Any),
+        ("UnpairSite", ADMIN, Any),
+    ]),
     ("roadstead.resources.v1.Resources", &[
         ("ApplyResources", or_member(ADMIN), Any),
         ("ListResources", or_member(VIEWER), Any),

@@ -1,6 +1,7 @@
 //! The gRPC service for the policy document, usage and retention.
 
 use roadstead_proto::RepositoryGlob;
+use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::policy::{
     ApplyPolicyRequest, ApplyPolicyResponse, DeniedImage, ExpiredTags, GetPolicyRequest,
     ListDeniedImagesRequest, ListExpiredTagsRequest, ListUsageRequest, RetentionTotals,
@@ -15,7 +16,7 @@ use crate::base::error::RegistryError;
 use crate::config::policy_document;
 use crate::maintenance::repository_policy::retention::Pass;
 use crate::maintenance::repository_policy::{Policies, blocks, changes, usage};
-use crate::manage::resources::{Operation, Resources, allows, policy_warnings};
+use crate::manage::resources::{Operation, Resources, allows, check_primary, policy_warnings};
 use crate::supply_chain::gate::Preview;
 
 #[derive(Debug)]
@@ -62,6 +63,10 @@ impl policies_server::Policies for Service {
             .read_local(|view| usage::exceeded(view, &document.quotas));
         let current = stored.policy.unwrap_or_default();
         let kept = blocks::keep(&current, &mut document);
+        if dry_run && self.policies.file.is_none() {
+            let command = Action::SetPolicy(document.clone());
+            check_primary(&self.tools.metadata, &command).map_err(|error| status::of(&error))?;
+        }
         let changes = changes::describe(&current, &document);
         let warnings = policy_warnings(&self.tools.metadata, &document);
         let mut response = ApplyPolicyResponse {

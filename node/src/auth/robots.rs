@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use bytes::Bytes;
-use roadstead_cluster::metadata::imported;
+use roadstead_cluster::metadata::{imported, pair};
 use roadstead_cluster::{Metadata, read, unix_ms};
 use roadstead_proto::RepositoryGlob;
 use roadstead_proto::rpc::metadata::record_use::Owner;
+use roadstead_proto::rpc::sites::Pair;
 use roadstead_proto::rpc::state;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
@@ -93,6 +94,32 @@ fn matching(row: state::Robot, matches: impl Fn(&state::Robot) -> bool) -> Optio
     match matches(&row) {
         true => Some(row),
         false => with_previous_secret(row).filter(matches),
+    }
+}
+
+/// Returns the user name with which the other site of a pair copies images.
+pub(crate) fn site_username() -> String {
+    format!("{ROBOT_PREFIX}{}", pair::ROBOT)
+}
+
+/// Returns whether a user name is that of [`site_username`].
+pub(crate) fn is_other_site(username: &str) -> bool {
+    username.strip_prefix(ROBOT_PREFIX) == Some(pair::ROBOT)
+}
+
+/// Presents the other site of a pair as a robot.
+pub(crate) fn other_site(pair: Pair) -> state::Robot {
+    let grant = state::Grant {
+        repository: "**".to_owned(),
+        actions: ["pull", "push", "delete"].map(str::to_owned).into(),
+    };
+    state::Robot {
+        secret_hash: pair.secret_hash,
+        credential_id: pair.credential_id,
+        grants: vec![grant],
+        // No row could record its use.
+        last_used_unix_ms: unix_ms(),
+        ..state::Robot::default()
     }
 }
 
@@ -209,7 +236,11 @@ impl Robots {
         matches: impl Fn(&state::Robot) -> bool,
     ) -> Result<Option<state::Robot>, AuthError> {
         let row = replicated::find(&self.metadata, self.local_after, intent, |view| {
-            Ok(read::robot(view, name)?.and_then(|row| matching(row, &matches)))
+            let row = match name {
+                pair::ROBOT => pair::get(view)?.map(other_site),
+                name => read::robot(view, name)?,
+            };
+            Ok(row.and_then(|row| matching(row, &matches)))
         });
         Ok(Box::pin(row).await?)
     }

@@ -285,6 +285,11 @@ impl From<Refusal> for RegistryError {
             Reason::Deleting => Self::Deleting,
             Reason::Immutable => policy::immutable(&refusal.digests),
             Reason::ImmutableSignature => policy::immutable_signature(&refusal.digests),
+            Reason::NotPrimary => Self::denied(format!(
+                "this site is not the primary of its pair, so make this change at {}; here you can \
+                 only revoke credentials, disable accounts, delete robots and block images",
+                refusal.digests.concat()
+            )),
             Reason::Protected => Self::denied("the image is in use, or was restored recently"),
             Reason::QuotaExceeded => match refusal.quota {
                 Some(excess) => policy::quota_exceeded(&excess),

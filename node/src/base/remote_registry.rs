@@ -15,6 +15,7 @@ pub(crate) mod listing;
 mod lists;
 mod manifests;
 pub(crate) mod mirror;
+mod pair;
 mod referrers;
 mod response;
 pub(crate) mod retention;

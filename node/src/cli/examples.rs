@@ -123,6 +123,11 @@ replication run backup --dry-run
 replication run backup --check
 replication resume backup
 replication forget backup
+site pair --context east --with west
+site status --check
+site promote --context east
+site promote --force --context west
+site unpair
 accounts export accounts.json --context east
 accounts apply accounts.json --context west --dry-run
 upstream list

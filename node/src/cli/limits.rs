@@ -95,3 +95,9 @@ pub(super) const IN_USE_RESPONSE_BYTES_MAX: usize = 128 << 20;
 
 /// Images of a bundle that are listed by name although the receiver's retention skips them.
 pub(super) const EXPIRED_ROWS_MAX: u64 = 20;
+
+/// How long `site` waits for the other site, which covers an election there.
+pub(super) const SITE_PATIENCE: Duration = Duration::from_secs(15);
+
+/// How often it asks meanwhile.
+pub(super) const SITE_POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -88,6 +88,15 @@ impl Options {
     pub(super) fn target(&self) -> Result<Target, CliError> {
         self.connection.target()
     }
+
+    /// Returns the name of the context that provides the target, if one does.
+    pub(super) fn context(&self) -> Result<Option<String>, CliError> {
+        Ok(match &self.connection.context {
+            Some(name) => Some(name.clone()),
+            None if self.uses_context()? => Contexts::load()?.selected(),
+            None => None,
+        })
+    }
 }
 
 impl Connection {

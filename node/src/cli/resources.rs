@@ -205,7 +205,7 @@ async fn apply_policy(
     Ok((result, change))
 }
 
-fn kind_of(result: &ResourceResult) -> &'static str {
+pub(super) fn kind_of(result: &ResourceResult) -> &'static str {
     match result.kind() {
         _ if result.is_binding => "Binding",
         Kind::Unspecified => "Policy",

@@ -196,8 +196,8 @@ fn requirement<'a>(
         (E::Ui(_), "GET" | "HEAD" | "POST") => return Ok(None),
         (E::Api(path), method) if Route::of(path).allows(method) => return Ok(None),
         (E::Base, "GET" | "HEAD") | (E::InUse(_), "PUT") => Requirement::Login,
-        // Scanners have a secret of their own, which the handler checks.
-        (E::Scanner(_), "GET" | "POST" | "PUT") => return Ok(None),
+        // Scanners and the other site have a secret of their own, which the handler checks.
+        (E::Scanner(_), "GET" | "POST" | "PUT") | (E::Pair, "POST") => return Ok(None),
         (E::Catalog, "GET" | "HEAD") | (E::Changes, "GET") => Requirement::Catalog,
         (E::Sync(name, _), "GET") => Repository(name, Action::Pull),
         (
@@ -231,6 +231,13 @@ pub(super) async fn check(
     // Restarting a closed node would not help, so it still passes the Kubernetes liveness probes.
     if !matches!(endpoint, Endpoint::Alive | Endpoint::Live) {
         shared.guard.check_open()?;
+        if let Some(sites) = shared
+            .sites
+            .as_ref()
+            .filter(|_| *endpoint != Endpoint::Pair)
+        {
+            sites.started().await;
+        }
     }
     let Some(requirement) = requirement(endpoint, request)? else {
         if matches!(endpoint, Endpoint::Alive | Endpoint::Live | Endpoint::Ready) {

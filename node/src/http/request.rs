@@ -405,6 +405,7 @@ async fn dispatch_local(
             Box::pin(lists::referrers(shared, request, name, digest)).await?
         }
         (Endpoint::Changes, "GET") => Box::pin(sync::changes(shared, request)).await?,
+        (Endpoint::Pair, "POST") => Box::pin(sync::pair(shared, request, payload)).await?,
         (Endpoint::Sync(name, topic), "GET") => {
             Box::pin(sync::answer(shared, request, name, *topic)).await?
         }

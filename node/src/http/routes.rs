@@ -38,6 +38,8 @@ pub(super) enum Endpoint {
     Referrers(RepositoryName, Digest),
     /// The names that have changed, for replication.
     Changes,
+    /// The exchange between the two sites of a pair.
+    Pair,
     /// A question of replication about a repository.
     Sync(RepositoryName, Topic),
     /// The web UI, with the path after `ui`.
@@ -104,6 +106,8 @@ impl Endpoint {
         }
         if head == sync::PATH && last == "changes" {
             return Ok(Self::Changes);
+        } else if head == sync::PATH && last == "pair" {
+            return Ok(Self::Pair);
         }
         if let Some(name) = head
             .strip_suffix(sync::PATH)
@@ -142,7 +146,7 @@ impl Endpoint {
             Self::Changes | Self::Sync(..) => "GET",
             Self::Blob(..) => "GET, HEAD, DELETE",
             Self::Manifest(..) => "GET, HEAD, PUT, DELETE",
-            Self::Uploads(_) => "POST",
+            Self::Uploads(_) | Self::Pair => "POST",
             Self::Token => "GET, POST",
             Self::Ui(_) => "GET, HEAD, POST",
             Self::Api(path) => Route::of(path).allowed(),
@@ -177,7 +181,7 @@ impl Endpoint {
         match self {
             Self::Alive | Self::Live | Self::Ready | Self::Token => Handler::Other,
             Self::Ui(_) | Self::Api(_) | Self::InUse(_) => Handler::Other,
-            Self::Scanner(_) | Self::Changes | Self::Sync(..) => Handler::Other,
+            Self::Scanner(_) | Self::Changes | Self::Pair | Self::Sync(..) => Handler::Other,
             Self::Base => Handler::Base,
             Self::Catalog => Handler::Catalog,
             Self::Blob(..) => Handler::Blob,

@@ -28,6 +28,7 @@ use crate::exchange::import::Importer;
 use crate::exchange::pull_through::Cache;
 use crate::exchange::replication::Replicator;
 use crate::manage::browse::Browser;
+use crate::manage::sites::Sites;
 use crate::supply_chain::gate::Gate;
 use crate::supply_chain::manifest_pull::Puller;
 use crate::supply_chain::scan_queue::{Jobs, Updates};
@@ -64,6 +65,7 @@ pub(crate) struct Shared {
     pub(super) web: Option<Web>,
     pub(super) cache: Option<Cache>,
     pub(super) replicator: Option<Replicator>,
+    pub(super) sites: Option<Sites>,
     pub(crate) traffic: Traffic,
     watchers: Vec<String>,
     is_draining: AtomicBool,
@@ -108,6 +110,7 @@ impl Shared {
             events: None,
             cache: None,
             replicator: None,
+            sites: None,
             web: None,
             importer: None,
             scan_jobs: None,
@@ -122,6 +125,14 @@ impl Shared {
         Self {
             cache,
             replicator: Some(replicator),
+            ..self
+        }
+    }
+
+    /// Enables the exchange with the other site of a pair.
+    pub(crate) fn with_sites(self, sites: Sites) -> Self {
+        Self {
+            sites: Some(sites),
             ..self
         }
     }

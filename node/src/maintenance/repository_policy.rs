@@ -77,7 +77,7 @@ impl Policies {
 }
 
 /// Attributes events to a part of the registry. No account name starts with `system:`.
-pub(super) fn acting_as(user: &str) -> RequestContext {
+pub(crate) fn acting_as(user: &str) -> RequestContext {
     let caller = Caller {
         user: user.to_owned(),
         ..Caller::default()

@@ -40,6 +40,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use roadstead_cluster::metadata::pair;
 use roadstead_cluster::resources::Snapshot;
 use roadstead_cluster::{Metadata, Opaque};
 use roadstead_proto::rpc::metadata::command::Action;
@@ -64,6 +65,7 @@ pub(crate) use self::queries::Summary;
 pub(crate) use self::seed::seeded_settings;
 pub(crate) use self::settings::SettingsHandler;
 use crate::auth::{Authenticator, Principal};
+use crate::base::error::RegistryError;
 use crate::base::task::spawn_blocking;
 use crate::maintenance::repository_policy::Policies;
 
@@ -154,6 +156,12 @@ impl Resources {
             username_claim: claim.map(Arc::from),
             ..self
         }
+    }
+
+    /// Returns whether the configuration has an `access` section.
+    pub(crate) fn has_access_rules(&self) -> bool {
+        let authenticator = self.authenticator.as_ref();
+        authenticator.is_some_and(|it| it.rules().is_some())
     }
 
     /// Sets the handler of a kind.
@@ -247,12 +255,14 @@ impl Resources {
                 resets,
             } = spawn_blocking(planning).await??;
             let command = ChangeResources { revision, changes };
-            if request.is_dry_run || command.changes.is_empty() {
+            let is_empty = command.changes.is_empty();
+            let command = Action::ChangeResources(command);
+            check_primary(&self.metadata, &command)?;
+            if request.is_dry_run || is_empty {
                 return Ok(results);
             }
             // The change is not found again by a retry, so the tokens must end before it.
             self.end_credentials(&resets).await?;
-            let command = Action::ChangeResources(command);
             let executed = Box::pin(self.metadata.execute::<()>(command)).await;
             drop(turn);
             if executed.is_ok() {
@@ -286,6 +296,14 @@ impl Resources {
             }
             sleep(RETRY_DELAY).await;
         }
+    }
+}
+
+/// Fails if this site follows another and would refuse a command, so that a dry run says so too.
+pub(crate) fn check_primary(metadata: &Metadata, command: &Action) -> Result<(), RegistryError> {
+    match metadata.read_local(|view| pair::refusal(view, command)) {
+        Ok(refusal) => refusal.map_or(Ok(()), |it| Err(it.into())),
+        Err(error) => Err(RegistryError::metadata(error)),
     }
 }
 

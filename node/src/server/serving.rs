@@ -49,6 +49,7 @@ use crate::maintenance::gc::{Collector, CollectorOptions};
 use crate::maintenance::store_move::{self, Mover, Pair};
 use crate::maintenance::verify::Verifier;
 use crate::manage::promotion::Promoter;
+use crate::manage::sites::{self, Sites};
 use crate::supply_chain::scan_queue;
 
 /// The running components of a node.
@@ -214,6 +215,13 @@ impl Serving {
         let policies =
             super::policies::start(environment, &metadata, registry.clone(), replicator.clone());
         let resources = super::resources::start(environment, &metadata, &http_guard, &policies);
+        let sites = Sites::start(
+            metadata.clone(),
+            resources.clone(),
+            replicator.clone(),
+            runtime.handle(),
+        );
+        sites::metrics::register(metrics, metadata.clone());
         let pulls = Arc::clone(registry.pulls());
         runtime.spawn_boxed(Arc::clone(&pulls).run(metadata.clone()));
         let access_log = AccessLog::start(&config.log);
@@ -246,6 +254,7 @@ impl Serving {
                 authenticator: http_guard.authenticator.clone(),
                 clients: Clients::new(&config.http.clients),
                 refusals: http_guard.refusals.clone(),
+                sites: Some(sites.clone()),
                 is_delete_enabled: config.storage.is_delete_enabled,
             },
             local_admins: super::local_admins::start(
@@ -300,6 +309,7 @@ impl Serving {
                 .with_web(web)
                 .with_events(events)
                 .with_remotes(cache, replicator)
+                .with_sites(sites)
                 .with_importer(importer),
         );
         super::diagnostics::report_exposure(metadata.board(), config);

@@ -13,6 +13,7 @@ use tempfile::TempDir;
 use super::offline_provider::{OfflineProvider, TOKEN_PREFIX};
 use super::provider::parameter;
 use crate::projects::fixture::{admin, admin_json};
+use crate::projects::pair::{Site, run_pair, settle};
 use crate::restore::scenario::{back_up, lose_metadata, offline};
 
 const RULES: &str = "rules: [{repositories: ['**'], actions: [push], groups: ['oidc:developers']}]";
@@ -374,4 +375,32 @@ fn every_page_of_accounts_is_checked() {
     until("every user is checked", LONG, || {
         (world.provider.state().checks == 301).then_some(())
     });
+}
+
+#[test]
+fn a_pair_carries_a_user_and_the_providers_refusal_but_no_refresh_token() {
+    let world = World::new();
+    let [east, west] = ["east", "west"].map(|name| {
+        let issuer = world.provider.state().issuer.clone();
+        let setup = Setup::default()
+            .with("auth", &format!("oidc: {{issuer: '{issuer}', clientid: registry, requiredclaims: {{staff: [true]}}}}"))
+            .with("access", &RULES.replace("}]", "}, {repositories: ['**'], actions: [admin], users: [root]}]"))
+            .with_clock(&world.directory.path().join("clock"))
+            .variable("ROADSTEAD_PROVIDER_SCAN_MS", "50");
+        Site::start_with(name, setup)
+    });
+    let token = world.token(&east.node, "ada");
+    run_pair(&east, &west, "").expect_exit(0);
+    assert_eq!(push(&west.node, &token), 202);
+    world.confirm_after(&east.node, 61);
+    settle(&west);
+    world.assert_checks(1);
+
+    // West can sign her in, and east learns of the token that she creates there.
+    let second = world.token(&west.node, "bea");
+    west.must("site promote");
+    assert_eq!([&token, &second].map(|it| push(&east.node, it)), [202, 202]);
+    world.provider.state().users.remove("ada");
+    world.advance(61);
+    wait_for_pause(&west.node, &token, REFUSED);
 }

@@ -116,6 +116,8 @@ fn table_covers_every_endpoint_and_method() {
         .filter(|name| !["Ui", "Api", "InUse"].contains(name))
         // The `scanning` suite checks the scanners' secret.
         .filter(|name| *name != "Scanner")
+        // `projects::pair` checks the secret of the other site.
+        .filter(|name| *name != "Pair")
         .collect();
     assert_eq!(endpoints, ROUTES.iter().map(|route| route.0).collect());
 

@@ -1,9 +1,10 @@
-//! `roadstead accounts`. `make sites` loses a whole site.
+//! `roadstead accounts`.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use roadstead_tests::cli::CliOutput;
+use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, Setup};
 use serde_json::json;
 
@@ -225,4 +226,43 @@ fn a_deleted_project_stays_while_it_hides_images_of_the_second_site() {
     admin(&west, &format!("repository delete {name} --yes")).expect_exit(0);
     transfer(&east, &west, "").expect_exit(0);
     admin(&west, "project show lab/embargo").expect_failure(5, &["lab/embargo"]);
+}
+
+#[test]
+fn an_export_carries_a_revocation_back_to_the_site_that_issued_the_token() {
+    let (east, west) = (start(), empty());
+    let token = |user| basic("token", &auth::signed_in(&east, user).create_token("86400"));
+    let (revoked, kept) = (token("dev"), token("mia"));
+    transfer(&east, &west, "--new-origin").expect_exit(0);
+    admin(&west, "user revoke dev").expect_exit(0);
+    transfer(&west, &east, "--new-origin").expect_exit(0);
+    let new = token("dev");
+    transfer(&west, &east, "").expect_exit(0);
+    assert_eq!(
+        [&revoked, &kept, &new].map(|it| status(&east, it)),
+        [401, 200, 200]
+    );
+}
+
+#[test]
+fn exports_that_stop_arriving_are_a_condition() {
+    let setup = Setup::default().with("access", ACCESS);
+    let (east, west) = (
+        start(),
+        auth::start(setup.variable("ROADSTEAD_EXPORT_OVERDUE_MS", "0")),
+    );
+    transfer(&east, &west, "--new-origin").expect_exit(0);
+    transfer(&east, &west, "").expect_exit(0);
+    let is_reported = || {
+        admin(&west, "doctor")
+            .stdout
+            .contains("the last export of accounts")
+    };
+    until("the condition is raised", LONG, || {
+        is_reported().then_some(())
+    });
+    admin(&west, "site unpair").expect_exit(0);
+    until("the condition ends", LONG, || {
+        (!is_reported()).then_some(())
+    });
 }

@@ -127,7 +127,7 @@ pub(super) fn objects(root: &Path) -> Vec<PathBuf> {
 }
 
 /// Returns the object with this content.
-pub(super) fn find(root: &Path, content: &[u8]) -> Option<PathBuf> {
+pub(crate) fn find(root: &Path, content: &[u8]) -> Option<PathBuf> {
     let mut objects = objects(root).into_iter();
     objects.find(|path| fs::read(path).is_ok_and(|found| found == content))
 }

@@ -14,7 +14,7 @@ use crate::metadata::moment::Moment;
 use crate::metadata::refusal::{done, refuse};
 use crate::metadata::transaction::Transaction;
 use crate::metadata::view::{Fault, View, ViewExt, for_each};
-use crate::metadata::{accounts, activity, events, imported, keys, policy, read, robot};
+use crate::metadata::{accounts, activity, events, imported, keys, pair, policy, read, robot};
 
 /// Returns an export without its time. It omits the versions and the last uses of robots, which each
 /// site records for itself.
@@ -24,6 +24,7 @@ pub fn read(view: &dyn View) -> Result<AccountsExport, Fault> {
         origin: format!("{}/{}", settings.cluster_id, settings.incarnation),
         feature_level: settings.feature_level,
         policy: policy::current(view)?.policy,
+        revocations: pair::revocations::all(view)?,
         ..AccountsExport::default()
     };
     for_each(view, &keys::resources::entries(), Vec::new(), |_, entry| {
@@ -83,6 +84,7 @@ fn is_valid(command: &CopyAccounts) -> bool {
     let deleted = command.deleted.iter().map(|it| &it.name);
     let mut names = deleted
         .chain(command.subjects.keys())
+        .chain(command.revocations.keys())
         .chain(&command.withdrawn);
     names.all(|name| keys::is_valid_part(name))
         && command.robots.values().all(robot::is_valid)
@@ -106,6 +108,7 @@ pub(in crate::metadata) fn apply<V: View + ?Sized>(
     if resources.revision != super::revision(transaction)?
         || command.policy_revision != policy::revision(transaction)?
         || export.exported_at_unix_ms < last_applied(transaction)?.exported_at_unix_ms
+        || !pair::accepts(transaction, command.basis.as_ref())?
     {
         return Ok(refuse(Reason::RevisionStale));
     }
@@ -125,6 +128,12 @@ pub(in crate::metadata) fn apply<V: View + ?Sized>(
     }
     for (user, subject) in &command.subjects {
         accounts::bind(transaction, user, subject)?;
+    }
+    for (user, unix_ms) in &command.revocations {
+        pair::revocations::apply(transaction, user, *unix_ms)?;
+    }
+    if let Some(basis) = &command.basis {
+        pair::begin_transfer(transaction, basis)?;
     }
     for resource in &command.deleted {
         deleted::record(transaction, resource)?;

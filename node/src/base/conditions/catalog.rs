@@ -208,6 +208,14 @@ kinds! {
          or no longer sees what it has copied from. Or its target runs an image that was deleted at \
          the source, or refuses one whose signature was deleted.",
         "check the remote with `roadstead upstream test NAME`, then run `roadstead replication run`";
+    SITE_PAIR_FAILING: "site_pair_failing", "backlogs", Warning,
+        "For 30 seconds, the other site of a pair has been silent or behind, the sites have disagreed \
+         about the primary, or their `access` sections or htpasswd files have differed.",
+        "follow `roadstead site status` (docs/guides/second-site.md)";
+    EXPORT_OVERDUE: "export_overdue", "backlogs", Warning,
+        "This site has applied exports of accounts, and has missed three in a row.",
+        "repair the timer that applies them, or replace it with `roadstead site pair`; if they have \
+         ended on purpose, run `roadstead site unpair`";
     JOB_STUCK: "job_stuck", "backlogs", Warning,
         "A background job has failed for a minute, hangs, or waits for a silent scan worker or \
          in-use source.",

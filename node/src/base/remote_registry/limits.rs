@@ -94,3 +94,6 @@ pub(super) const RECOGNIZED_FOR: Duration = Duration::from_secs(10);
 /// Requests that a replication rule has in flight.
 pub(super) const REQUESTS_TO_ROADSTEAD_MAX: usize = 64;
 pub(super) const REQUESTS_TO_OTHERS_MAX: usize = 8;
+
+/// The largest response of the other site of a pair, which has all of its accounts.
+pub(super) const PAIR_RESPONSE_BYTES_MAX: usize = 128 << 20;

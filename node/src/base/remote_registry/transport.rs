@@ -356,7 +356,7 @@ impl Client {
         denial
     }
 
-    async fn redirected(
+    pub(super) async fn redirected(
         &self,
         call: &Call,
         mut authorization: Option<&HeaderValue>,

@@ -35,6 +35,7 @@ fn sample() -> Arc<Metrics> {
     crate::exchange::replication::metrics::sample_metrics(&metrics);
     crate::supply_chain::scan_queue::metrics::sample_metrics(&metrics);
     crate::maintenance::verify::scrub::metrics::sample_metrics(&metrics);
+    crate::manage::sites::metrics::sample_metrics(&metrics);
     crate::auth::metrics::sample_metrics(&metrics);
     crate::content::gate_rules::metrics::sample_metrics(&metrics);
     crate::base::telemetry::conditions::sample_metrics(&metrics);

@@ -107,6 +107,15 @@ text_form!(TagGlob => String, "a tag, in which `*` and `?` are wildcards", |text
 });
 
 impl ReplicationRule {
+    /// Returns whether it pushes changes and deletions as they happen, under the same names.
+    pub(crate) fn is_mirror(&self) -> bool {
+        self.direction == Direction::Push
+            && self.deletes
+            && !self.is_manual
+            && self.source_prefix.is_empty()
+            && self.target_prefix.is_empty()
+    }
+
     /// Returns the name at the target, if the rule selects the source repository.
     pub(crate) fn target_of(&self, source: &str) -> Option<String> {
         let matches = |globs: &[RepositoryGlob]| globs.iter().any(|glob| glob.matches(source));

@@ -12,6 +12,7 @@ mod storage;
 
 use actix_web::HttpResponse;
 use askama::Template;
+use roadstead_proto::rpc::sites::SiteStatus;
 
 use super::feedback::Feedback;
 use super::{Layout, Visit, WebError, access, audit};
@@ -33,6 +34,13 @@ struct AccessPage<'a> {
     answer: Option<access::Answer>,
 }
 
+#[derive(Template)]
+#[template(path = "admin/sites.html")]
+struct SitesPage {
+    layout: Layout,
+    status: SiteStatus,
+}
+
 pub(super) async fn serve(visit: &Visit<'_>, path: &str) -> Result<HttpResponse, WebError> {
     let console = Console::open(visit.shared, visit.web, visit.principal()?)?;
     let segments: Vec<_> = path.splitn(2, '/').collect();
@@ -43,6 +51,10 @@ pub(super) async fn serve(visit: &Visit<'_>, path: &str) -> Result<HttpResponse,
         (["policy"], _) => Box::pin(policy::serve(visit, &console)).await,
         (["caches"], _) => Box::pin(caches::serve(visit, &console)).await,
         (["replication"], _) => Box::pin(replication::serve(visit, &console)).await,
+        (["sites"], false) => Feedback::none(visit).render(&SitesPage {
+            layout: visit.layout("Sites"),
+            status: console.site_status().await?,
+        }),
         (["delivery"], _) => Box::pin(delivery::serve(visit, &console)).await,
         (["access"], false) => {
             let (feedback, answer) = access::ask(visit).await;

@@ -1,7 +1,10 @@
 //! Handlers of the extension in [`crate::base::remote_registry::sync`].
 
-use actix_web::http::header::CACHE_CONTROL;
+use actix_web::dev::Payload;
+use actix_web::http::header::{AUTHORIZATION, CACHE_CONTROL};
 use actix_web::{HttpRequest, HttpResponse};
+use prost::Message;
+use roadstead_proto::rpc::sites::SiteRequest;
 use roadstead_proto::{Digest, Reference, RepositoryName};
 use serde::Serialize;
 
@@ -9,7 +12,8 @@ use crate::base::error::RegistryError;
 use crate::base::remote_registry::listing::Listing;
 use crate::base::remote_registry::sync::{NAMES_MAX, Topic};
 use crate::exchange::replication::forwarding;
-use crate::http::request::Query;
+use crate::http::body::read_manifest;
+use crate::http::request::{Query, content_length};
 use crate::http::{Shared, guard};
 
 pub(super) fn respond(answer: impl Serialize) -> HttpResponse {
@@ -31,6 +35,27 @@ pub(crate) async fn changes(
         names.retain(|name, _| principal.may_list(name));
     }
     Ok(respond(changes))
+}
+
+/// Answers the other site of a pair.
+pub(crate) async fn pair(
+    shared: &Shared,
+    request: &HttpRequest,
+    payload: &mut Payload,
+) -> Result<HttpResponse, RegistryError> {
+    let unknown = || RegistryError::PathUnknown(request.path().to_owned());
+    let sites = shared.sites.as_ref().ok_or_else(unknown)?;
+    let header = request.headers().get(AUTHORIZATION);
+    let secret = header.and_then(|it| it.as_bytes().strip_prefix(b"Bearer "));
+    let pair = sites.admit(secret.unwrap_or_default()).await?;
+    let budget = &shared.manifest_budget;
+    let (body, _receiving) = read_manifest(payload, content_length(request), budget).await?;
+    let message = SiteRequest::decode(body).unwrap_or_default();
+    let answer = sites.answer(pair, message).await?;
+    Ok(HttpResponse::Ok()
+        .insert_header((CACHE_CONTROL, "no-store"))
+        .content_type("application/x-protobuf")
+        .body(answer.encode_to_vec()))
 }
 
 pub(super) async fn listing(

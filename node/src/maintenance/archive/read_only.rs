@@ -12,6 +12,7 @@ use roadstead_proto::rpc::metadata::change_account::Change;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::raft::Entry;
 use roadstead_proto::rpc::raft::entry::Payload;
+use roadstead_proto::rpc::sites::change_pair;
 use roadstead_storage::BlobStore;
 use uuid::Uuid;
 
@@ -119,6 +120,9 @@ fn may_withdraw_access(entry: &Entry) -> bool {
             Some(Change::RecordCheck(check)) => check.standing.iter().any(|it| it.is_refused),
             _ => false,
         },
+        Some(Action::ChangePair(command)) => {
+            matches!(&command.change, Some(change_pair::Change::Receive(news)) if !news.changes.is_empty())
+        }
         Some(
             Action::RevokeRobot(_)
             | Action::RotateRobot(_)

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use roadstead_cluster::metadata::pair::POLICY_FILE_USER;
 use roadstead_cluster::reload::{Changes, poll_interval};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::policy::Policy;
@@ -30,7 +31,8 @@ impl Policies {
             tracing::warn!("{kept}");
         }
         let changes = changes::describe(&current, &document);
-        let revision = self.replace(document).await?;
+        let context = acting_as(POLICY_FILE_USER);
+        let revision = context.clone().scope(self.replace(document)).await?;
         let call = AdminCall {
             method: "ApplyPolicy".to_owned(),
             arguments: audit::details(format!(
@@ -39,8 +41,7 @@ impl Policies {
             )),
             error: String::new(),
         };
-        let recorded =
-            acting_as("system:policy").scope(self.metadata.propose(Action::RecordAdminCall(call)));
+        let recorded = context.scope(self.metadata.propose(Action::RecordAdminCall(call)));
         recorded.await.map(drop).map_err(RegistryError::metadata)
     }
 }

@@ -7,12 +7,13 @@ mod tests;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use roadstead_cluster::metadata::pair;
 use roadstead_cluster::resources::{Snapshot, export, kind_of};
 use roadstead_cluster::{policy, unix_ms};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::resources::{
-    AccountsExport, ApplyAccountsRequest, Kind, ResourceResults,
+    AccountsExport, ApplyAccountsRequest, Kind, ResourceResults, TransferBasis,
 };
 use tokio::time::{sleep, timeout};
 
@@ -47,32 +48,55 @@ impl Resources {
     ) -> Result<ResourceResults, ResourceError> {
         let request = Arc::new(request);
         for attempt in 1..=ATTEMPTS_MAX {
-            let _turn = self.changing.lock().await;
-            let _policy_turn = self.policies.turn.lock().await;
-            let (principal, snapshot) = self.current(principal).await?;
+            let (principal, _) = self.current(principal).await?;
             require(&principal, Operation::TransferAccounts, None)?;
-            let is_first = snapshot.count() == 0;
-            let (this, planned) = (self.clone(), Arc::clone(&request));
-            let planning = move || plan::make(&this.site(&snapshot)?, &planned);
-            let Plan { command, results } = spawn_blocking(planning).await??;
-            if request.dry_run {
+            let planned = Arc::clone(&request);
+            let planning = move |site: Site| plan::make(&site, &planned);
+            if let Some(results) = self.copy(Box::new(planning), request.dry_run).await? {
                 return Ok(results);
             }
-            let command = Action::CopyAccounts(Box::new(command));
-            match Box::pin(self.metadata.execute::<()>(command)).await {
-                Err(error) if error.reason() == Some(Reason::RevisionStale) => {
-                    sleep(RETRY_DELAY * attempt).await;
-                }
-                executed => {
-                    executed?;
-                    if is_first {
-                        let _ = timeout(FIRST_CHANGE_TIMEOUT, Box::pin(self.reach_members())).await;
-                    }
-                    return Ok(results);
-                }
-            }
+            sleep(RETRY_DELAY * attempt).await;
         }
         Err(ResourceError::contended())
+    }
+
+    /// Makes this follower equal to its primary, and returns what it could not apply. Returns `None`
+    /// if the transfer is outdated.
+    pub(crate) async fn follow(
+        &self,
+        export: AccountsExport,
+        basis: TransferBasis,
+    ) -> Result<Option<Vec<String>>, ResourceError> {
+        let planning = move |site| plan::follow(site, export, basis);
+        let results = self.copy(Box::new(planning), false).await?;
+        Ok(results.map(|it| it.warnings))
+    }
+
+    /// Returns `None` if another change came first.
+    async fn copy(
+        &self,
+        planning: Box<dyn FnOnce(Site) -> Result<Plan, ResourceError> + Send>,
+        is_dry_run: bool,
+    ) -> Result<Option<ResourceResults>, ResourceError> {
+        let _turn = self.changing.lock().await;
+        let _policy_turn = self.policies.turn.lock().await;
+        Box::pin(self.metadata.read(|_| Ok(()))).await?;
+        let (this, snapshot) = (self.clone(), self.metadata.resources()?);
+        let is_first = snapshot.count() == 0;
+        let planned = spawn_blocking(move || planning(this.site(&snapshot)?));
+        let Plan { command, results } = planned.await??;
+        if is_dry_run {
+            return Ok(Some(results));
+        }
+        let command = Action::CopyAccounts(Box::new(command));
+        match Box::pin(self.metadata.execute::<()>(command)).await {
+            Err(error) if error.reason() == Some(Reason::RevisionStale) => return Ok(None),
+            executed => executed?,
+        }
+        if is_first {
+            let _ = timeout(FIRST_CHANGE_TIMEOUT, Box::pin(self.reach_members())).await;
+        }
+        Ok(Some(results))
     }
 
     fn site(&self, snapshot: &Snapshot) -> Result<Site, ResourceError> {
@@ -97,10 +121,8 @@ impl Resources {
                     .map(|it| it.name().to_owned())
                     .collect(),
                 in_files,
-                has_access_rules: self
-                    .authenticator
-                    .as_ref()
-                    .is_some_and(|it| it.rules().is_some()),
+                has_access_rules: self.has_access_rules(),
+                is_paired: pair::get(view)?.is_some(),
                 has_policy_file: self.policies.file.is_some(),
                 now_unix_ms: unix_ms(),
             })

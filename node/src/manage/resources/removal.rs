@@ -18,7 +18,7 @@ use super::operation::{Operation, require_visible};
 use super::ownership::owner;
 use super::parts::is_owner;
 use super::plan::{Plan, check_version, place};
-use super::{Context, ResourceError, ownership};
+use super::{Context, ResourceError, ownership, settings};
 use crate::base::format::count;
 use crate::config::resources::visibility_name;
 
@@ -32,6 +32,15 @@ pub(super) fn plan(context: &Context<'_>, plan: &mut Plan) -> Result<(), Resourc
     }
     if context.request.prunes {
         prune(context, &mut deleted)?;
+    }
+    if let Some(rule) = settings::rule_of_pair(context)? {
+        let is_of_pair = |(kind, name): (Kind, &str)| kind == Kind::ReplicationRule && name == rule;
+        if (context.request.deletion.iter()).any(|it| is_of_pair((it.kind(), &it.name))) {
+            return Err(ResourceError::Conflict(format!(
+                "rule {rule} belongs to the pair of sites; run `roadstead site unpair` to end both"
+            )));
+        }
+        deleted.retain(|it| !is_of_pair(*it));
     }
     if deleted.is_empty() {
         return Ok(());

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use roadstead_cluster::metadata::view::ViewExt;
-use roadstead_cluster::metadata::{Fault, View, keys, level};
+use roadstead_cluster::metadata::{Fault, View, keys, level, pair};
 use roadstead_cluster::read;
 use roadstead_cluster::resources::{is_within, kind_name, project_of, pushed_in_trash};
 use roadstead_proto::rpc::resources::{Kind, Resource, Settings};
@@ -14,12 +14,13 @@ use super::context::label;
 use super::limits::{PROJECT_WEBHOOKS_MAX, SCAN_ROWS, WEBHOOKS_MAX};
 use super::prefixes::is_specific;
 use super::{Context, Handler, ResourceError};
+use crate::auth::robots::is_other_site;
 use crate::base::net::egress::Guard;
 use crate::base::secrets::{self, Keyring, Owner};
 use crate::config::resources::settings::secrets::{Paths, STORED, has_stray_placeholder};
 use crate::config::resources::settings::{self, Declared};
 use crate::config::{
-    Direction, NodeConfig, Proxy, RULES_MAX, ReplicationRule, UPSTREAMS_MAX, WebhookFormat,
+    Direction, Login, NodeConfig, Proxy, RULES_MAX, ReplicationRule, UPSTREAMS_MAX, WebhookFormat,
 };
 
 /// The handler of one of these kinds.
@@ -200,6 +201,32 @@ impl SettingsHandler {
     }
 }
 
+/// Returns the name of the rule that belongs to this site's pair.
+pub(super) fn rule_of_pair(context: &Context<'_>) -> Result<Option<String>, ResourceError> {
+    let pair = context
+        .resources
+        .metadata
+        .read_local(|view| pair::get(view))?;
+    Ok(pair.map(|it| it.rule))
+}
+
+/// Keeps a file from breaking the pair through its rule.
+fn check_pair(context: &Context<'_>, name: &str, keys: &Settings) -> Result<(), ResourceError> {
+    let is_intact = |rule: ReplicationRule| {
+        rule.is_mirror()
+            && matches!(&rule.remote.login, Login::Password { username, .. } if is_other_site(username))
+    };
+    if rule_of_pair(context)?.is_some_and(|rule| rule == name)
+        && !settings::rule(name, &keys.json).is_ok_and(is_intact)
+    {
+        return Err(ResourceError::Conflict(format!(
+            "it belongs to the pair of sites, which needs its login, its direction, `delete` and no \
+             prefix; remove it from your files, or start from `roadstead get replicationrule {name}`"
+        )));
+    }
+    Ok(())
+}
+
 /// Returns the patterns of the local repositories that a rule is meant for.
 fn claimed_by(rule: &ReplicationRule) -> Vec<String> {
     match rule.direction {
@@ -246,7 +273,10 @@ impl Handler for SettingsHandler {
         match kind {
             Kind::Webhook => self.check_webhook(context, name, &keys, current.and_then(keys_of))?,
             Kind::Upstream => self.check_upstream(context, name, &keys)?,
-            _ => keys.waits_if_unverified = keys.is_push && self.has_data_directory,
+            _ => {
+                check_pair(context, name, &keys)?;
+                keys.waits_if_unverified = keys.is_push && self.has_data_directory;
+            }
         }
         if kind == Kind::Upstream && current.is_none() {
             self.check_prefix(context, name)?;

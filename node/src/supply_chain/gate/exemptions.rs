@@ -14,6 +14,7 @@ use roadstead_proto::{Reference, RepositoryName};
 use super::results::Subject;
 use super::{Gate, Violation};
 use crate::auth::Principal;
+use crate::auth::robots::is_other_site;
 use crate::base::agent::{Agent, Product};
 use crate::base::error::RegistryError;
 use crate::config::sign_in::Namespace;
@@ -180,10 +181,11 @@ impl Gate {
     }
 }
 
-/// Returns whether a rule lists an account as exempt.
+/// Returns whether a rule lists an account as exempt. The other site of a pair always is, because it
+/// has the same rules.
 pub(super) fn exempts(rule: &Rule, account: &str) -> bool {
     let mut listed = rule.exempt.iter();
-    listed.any(|name| Namespace::canonical(name) == account)
+    listed.any(|name| Namespace::canonical(name) == account) || is_other_site(account)
 }
 
 fn users(view: &dyn View, repository: &str, digest: &str) -> Result<BTreeMap<String, bool>, Fault> {

@@ -1,10 +1,12 @@
-//! Upstreams and replication rules.
+//! Upstreams, replication rules and the pair of sites.
 
 use roadstead_proto::rpc::replication::remotes_client::RemotesClient;
 use roadstead_proto::rpc::replication::replication_client::ReplicationClient;
 use roadstead_proto::rpc::replication::{
     ListReplicationRulesRequest, RuleStatus, RunReplicationRequest, TestRemoteRequest, TestStep,
 };
+use roadstead_proto::rpc::sites::sites_client::SitesClient;
+use roadstead_proto::rpc::sites::{GetSiteStatusRequest, SiteStatus};
 
 use super::{Console, WebError, started};
 use crate::base::remote_registry::without_quotations;
@@ -40,6 +42,12 @@ impl Console<'_> {
             rule.last_error = without_quotations(&rule.last_error).to_owned();
         }
         Ok(rules)
+    }
+
+    pub(crate) async fn site_status(&self) -> Result<SiteStatus, WebError> {
+        let mut client = SitesClient::new(self.admin.clone());
+        let status = client.get_site_status(GetSiteStatusRequest {}).await?;
+        Ok(status.into_inner())
     }
 
     /// Starts a reconciliation.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use futures::future::join_all;
 use roadstead_cluster::metadata::accounts;
+use roadstead_cluster::metadata::pair;
 use roadstead_cluster::read;
 use roadstead_cluster::resources::Snapshot;
 use roadstead_proto::rpc::peer::Authentication;
@@ -15,6 +16,7 @@ use super::account::{Account, Status};
 use super::holders::{self, Candidates, Survey};
 use super::{UNDECIDED, parse, require_examiner};
 use crate::auth::Principal;
+use crate::auth::robots::other_site;
 use crate::config::sign_in::Namespace;
 use crate::config::{Action, Role, Rules};
 use crate::manage::resources::limits::{
@@ -104,6 +106,9 @@ impl Resources {
                 last = Some(name);
             }
             if !page.has_more {
+                let site = self.metadata.read_local(|view| pair::get(view))?;
+                let site = site.map(|it| Account::of_robot(pair::ROBOT, Some(other_site(it))));
+                holders.extend(site.and_then(|it| survey.account(&it)));
                 return Ok(holders);
             }
             yield_now().await;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::limits::RESOURCE_CHANGES_MAX;
 use roadstead_cluster::milliseconds;
 use roadstead_cluster::resources::{kind_of, project_of, robot_entry};
@@ -11,6 +12,7 @@ use roadstead_proto::rpc::resources::resource_result::Effect;
 use roadstead_proto::rpc::resources::{
     AccountsExport, AppliedExport, ApplyAccountsRequest, Change, ChangeResources, CopyAccounts,
     Creation, Entry, Kind, Project, Resource, ResourceResult, ResourceResults, RobotSecret,
+    TransferBasis,
 };
 use roadstead_proto::rpc::state::Robot;
 
@@ -43,6 +45,7 @@ pub(super) struct Site {
     pub(super) in_files: BTreeMap<(Kind, String), String>,
     pub(super) has_access_rules: bool,
     pub(super) has_policy_file: bool,
+    pub(super) is_paired: bool,
     pub(super) now_unix_ms: u64,
 }
 
@@ -81,6 +84,8 @@ pub(super) fn make(site: &Site, request: &ApplyAccountsRequest) -> Result<Plan, 
     let known = BTreeSet::from_iter(&own.withdrawn);
     plan.command.withdrawn = wanted.withdrawn;
     plan.command.withdrawn.retain(|it| !known.contains(it));
+    plan.command.revocations = wanted.revocations;
+    (plan.command.revocations).retain(|user, time| own.revocations.get(user) < Some(time));
 
     if export.origin != site.last_applied.origin && !request.new_origin {
         if !request.dry_run {
@@ -97,10 +102,39 @@ pub(super) fn make(site: &Site, request: &ApplyAccountsRequest) -> Result<Plan, 
     Ok(plan)
 }
 
+/// Plans the transfer from the primary of a pair, which the basis orders instead of the clock.
+pub(super) fn follow(
+    mut site: Site,
+    mut export: AccountsExport,
+    basis: TransferBasis,
+) -> Result<Plan, ResourceError> {
+    site.is_paired = false;
+    site.now_unix_ms = site.now_unix_ms.max(site.last_applied.exported_at_unix_ms);
+    export.exported_at_unix_ms = site.now_unix_ms;
+    // This site's own blocks have reached the primary, which may have lifted them since.
+    let policy = site.accounts.policy.iter();
+    site.last_applied.blocked_images = policy.flat_map(blocks::images).cloned().collect();
+    // The pair carries these in its own way.
+    export.subjects.clone_from(&site.accounts.subjects);
+    export.revocations.clear();
+    let request = ApplyAccountsRequest {
+        export: Some(export),
+        new_origin: true,
+        ..ApplyAccountsRequest::default()
+    };
+    let mut plan = make(&site, &request)?;
+    plan.command.basis = Some(basis);
+    plan.command.export.get_or_insert_default().interval_ms = 0;
+    Ok(plan)
+}
+
 fn objection(site: &Site, export: &AccountsExport) -> Option<String> {
     let exported = export.exported_at_unix_ms;
     let last = site.last_applied.exported_at_unix_ms;
-    Some(if export.origin == site.accounts.origin {
+    Some(if site.is_paired {
+        "this site is paired, and its pair carries the accounts; stop the timer that applies exports"
+            .to_owned()
+    } else if export.origin == site.accounts.origin {
         "the export is from this registry; apply it at the other site".to_owned()
     } else if exported < last {
         format!(
@@ -294,7 +328,15 @@ impl Plan {
             self.command.policy = Some(wanted);
         }
         self.command.policy_revision = site.policy_revision;
+        let last = &site.last_applied;
+        let is_routine =
+            last.origin == export.origin && site.accounts.feature_level >= level::SITE_PAIRS;
         self.command.export = Some(AppliedExport {
+            interval_ms: match export.exported_at_unix_ms - last.exported_at_unix_ms {
+                _ if !is_routine => 0,
+                0 => last.interval_ms,
+                interval_ms => interval_ms,
+            },
             origin: export.origin.clone(),
             exported_at_unix_ms: export.exported_at_unix_ms,
             blocked_images,

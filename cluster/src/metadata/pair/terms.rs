@@ -1,0 +1,39 @@
+//! Decides what a site's role becomes when it hears from the other site.
+
+use roadstead_proto::rpc::sites::{Pair, Position, Role};
+
+/// Updates a site for the other's position. It never makes a site the primary.
+pub(super) fn observe(pair: &mut Pair, theirs: &Position, asks_to_yield: bool, unix_ms: u64) {
+    let confirmed = super::other(pair).applied;
+    let own = pair.position.get_or_insert_default();
+    if theirs.term > own.term {
+        // A successor reports no applied version, but a yielding site has sent it everything.
+        if own.role() == Role::Primary && pair.last_reserved > confirmed {
+            pair.overwritten_at_unix_ms = unix_ms;
+        }
+        own.term = theirs.term;
+        step_down(own);
+        (pair.applying, pair.last_reserved) = (0, 0);
+    } else if theirs.term == own.term
+        && own.role() != Role::Follower
+        && theirs.role() == Role::Follower
+    {
+        if theirs.applied > pair.offered {
+            // This site was restored or rolled back, and must not rewind the other.
+            step_down(own);
+        } else if theirs.applied == own.version {
+            own.unconfirmed_since_unix_ms = 0;
+        } else {
+            // A version is also a time, up to which the follower has every change.
+            own.unconfirmed_since_unix_ms = own.unconfirmed_since_unix_ms.max(theirs.applied);
+        }
+        if asks_to_yield && own.role() == Role::Primary {
+            own.set_role(Role::Yielding);
+        }
+    }
+}
+
+fn step_down(own: &mut Position) {
+    own.set_role(Role::Follower);
+    (own.applied, own.unconfirmed_since_unix_ms) = (0, 0);
+}
