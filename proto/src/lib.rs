@@ -12,6 +12,7 @@ pub mod glob;
 pub mod limits;
 pub mod media_type;
 pub mod name;
+pub mod platform;
 pub mod reference;
 pub mod wildcard;
 

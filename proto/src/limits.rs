@@ -28,3 +28,6 @@ pub(crate) const VALUES_MAX: usize = 15 * DESCRIPTORS_MAX;
 /// Maximum number of characters of invalid input that an error quotes, so that errors and logs stay
 /// bounded.
 pub(crate) const QUOTED_MAX: usize = 80;
+
+/// Maximum length of a platform's variant, such as `v7`.
+pub const VARIANT_CHARS_MAX: usize = 16;

@@ -16,6 +16,7 @@ mod listings;
 mod lockout;
 mod offline;
 mod pairs;
+mod platforms;
 mod profiles;
 mod pull;
 mod push;

@@ -16,6 +16,7 @@ pub(crate) fn required_by(action: &Action) -> u64 {
             _ => level::BASE,
         },
         Action::AdvanceCursor(it) if it.forwarding.is_some() => level::DELETED_ROWS,
+        Action::PutManifest(it) if !it.omitted.is_empty() => level::SPARSE_INDEXES,
         Action::RecordRefusal(_) => level::UPSTREAM_REFUSALS,
         _ => level::BASE,
     }

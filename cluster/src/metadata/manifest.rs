@@ -211,6 +211,9 @@ fn missing_contents<V: View + ?Sized>(
     let mut missing = Vec::new();
     for content in &put.contents {
         let (repository, digest) = (put.repository.as_str(), content.digest.as_str());
+        if put.omitted.contains_key(digest) {
+            continue;
+        }
         // The cache fetches content after its manifest.
         if !content.is_required
             && (put.is_cached || !removed::is_recent(transaction, moment, repository, digest)?)
@@ -244,6 +247,12 @@ pub(super) fn store<V: View + ?Sized>(
     let has_pull_rules = is_replica
         && !put.subject.is_empty()
         && read::feature_level(transaction)? >= level::PULL_RULES;
+    let mut omitted = put.omitted.clone();
+    for child in put.omitted.keys() {
+        if read::manifest(transaction, repository, child)?.is_some() {
+            omitted.remove(child);
+        }
+    }
     let row = Manifest {
         media_type: put.media_type.clone(),
         size: put.body.len() as u64,
@@ -260,6 +269,7 @@ pub(super) fn store<V: View + ?Sized>(
         pull_rules: Vec::from_iter(transaction.pull_rule.clone().filter(|_| has_pull_rules)),
         is_first_copy: has_pull_rules && !undoes_revocation(transaction, put)?,
         upstream_refusal: None,
+        omitted,
         dated_unix_ms: (is_replica && deleted::is_recorded(transaction)?).then(|| {
             tag_time(put, moment).unwrap_or(deleted::plausible(put.origin_unix_ms, moment))
         }),

@@ -444,6 +444,7 @@ impl Words {
             is_cached: false,
             replica_unix_ms: None,
             origin_unix_ms: 0,
+            omitted: [].into(),
         }
     }
 }

@@ -211,6 +211,7 @@ fn manifest_actions() -> Vec<Action> {
             is_cached: false,
             replica_unix_ms: None,
             origin_unix_ms: 0,
+            omitted: [].into(),
         }),
         Action::DeleteManifest(rpc::DeleteManifest {
             repository: text("a/b"),

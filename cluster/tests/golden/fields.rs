@@ -351,6 +351,20 @@ fn refusals_and_grace_periods_keep_their_field_numbers() {
 }
 
 #[test]
+fn omitted_platforms_keep_their_field_numbers() {
+    let put = rpc::PutManifest {
+        omitted: [(text("d"), text("p"))].into(),
+        ..Default::default()
+    };
+    expect!["e253060a0164120170"].assert_eq(&encoded(&put));
+    let manifest = roadstead_proto::rpc::state::Manifest {
+        omitted: put.omitted,
+        ..Default::default()
+    };
+    expect!["e253060a0164120170"].assert_eq(&encoded(&manifest));
+}
+
+#[test]
 fn the_record_of_deletions_keeps_its_field_numbers() {
     use roadstead_proto::rpc::{metadata, state};
     let row = state::Deleted {

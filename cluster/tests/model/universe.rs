@@ -74,6 +74,7 @@ pub(crate) fn put(
         is_cached: false,
         replica_unix_ms: None,
         origin_unix_ms: 0,
+        omitted: [].into(),
     }
 }
 

@@ -89,6 +89,8 @@ const SKIPPING_LIBRARIES: [&str; 3] = ["go-containerregistry", "oras", "regclien
 pub(crate) struct Agent {
     pub(crate) product: Product,
     pub(crate) skips_known_images: bool,
+    /// Whether it discards the message of a 404, as containerd does, also inside Docker.
+    pub(crate) hides_not_found: bool,
 }
 
 impl Agent {
@@ -99,6 +101,7 @@ impl Agent {
         Self {
             product: found.map_or(Product::Other, |(.., product)| *product),
             skips_known_images: SKIPPING_LIBRARIES.iter().any(|name| text.contains(name)),
+            hides_not_found: text.contains("containerd"),
         }
     }
 

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use indicatif::ProgressBar;
-use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::admin::ListImagesInUseRequest;
 use roadstead_proto::rpc::admin::in_use_client::InUseClient;
+use roadstead_proto::{RepositoryName, platform};
 use serde_json::json;
 
 use super::limits::IN_USE_RESPONSE_BYTES_MAX;
@@ -65,6 +65,9 @@ struct Create {
     /// Also select the images that an in-use source reports.
     #[arg(long, value_name = "SOURCE")]
     in_use: Option<String>,
+    /// Include only this platform of each index, such as linux/amd64. Can be repeated.
+    #[arg(long = "platform", value_name = "PLATFORM", value_parser = platform::parse, value_delimiter = ',')]
+    platforms: Vec<String>,
     /// New directory to write, or a file if the name ends with .tar.
     #[arg(short = 'o', long, value_name = "PATH")]
     to: PathBuf,
@@ -208,6 +211,7 @@ impl Arguments {
         let mut creation = Creation {
             selectors: create.selectors.clone(),
             arguments: create.selectors.clone(),
+            platforms: create.platforms.clone(),
             known: Inventory::default(),
             destination: Destination::new(&create.to, create.split)?,
             signer: create.sign.as_deref().map(Signer::load).transpose()?,

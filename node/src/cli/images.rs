@@ -217,6 +217,7 @@ async fn inspect(node: &Node, output: Output, image: String) -> Result<(), CliEr
         ("tags", or_dash(&joined(&document["tags"]))),
         ("type", text(&summary["media_type"])),
         ("platforms", joined(&summary["platforms"])),
+        ("not copied", joined(&summary["omitted_platforms"])),
         ("size", bytes(&summary["size"])),
         (
             "pushed",

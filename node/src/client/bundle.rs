@@ -37,7 +37,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-use roadstead_proto::Digest;
+use roadstead_proto::{Digest, platform};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
@@ -50,7 +50,7 @@ pub(crate) use self::output::Destination;
 pub(crate) use self::selection::Selector;
 pub(crate) use self::signing::{Signer, TrustedKeys};
 use crate::base::image::TooDeep;
-use crate::base::remote_registry::{self, Client};
+use crate::base::remote_registry::{self, Client, Document};
 
 /// Messages may quote a bundle, so they must pass through [`printable`].
 #[derive(Debug, thiserror::Error)]
@@ -129,6 +129,17 @@ impl Row {
             reason: result.err().as_deref().map(printable),
             pull: None,
         }
+    }
+
+    /// Notes the platforms that an included index omits on purpose.
+    fn omitting(mut self, index: Option<&Document>) -> Self {
+        if let Some(index) = index.filter(|it| !it.omitted.is_empty())
+            && self.status == Status::Included
+        {
+            let platforms = platform::join(&index.omitted);
+            self.reason = Some(printable(&format!("it omits {platforms}")));
+        }
+        self
     }
 
     /// Notes that the index lists manifests which its source did not have.

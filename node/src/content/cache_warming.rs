@@ -17,7 +17,7 @@ use self::limits::{CONCURRENT_BLOBS, MANIFESTS_MAX};
 use crate::base::error::OperationError;
 use crate::base::task::spawn_blocking;
 use crate::content::image_deletion::Target;
-use crate::content::registry::Registry;
+use crate::content::registry::{Registry, omitted};
 
 /// An image whose tag is resolved, so that all nodes load the same one.
 pub(crate) struct Image {
@@ -141,7 +141,10 @@ fn blobs_of(
             let selected = children
                 .iter()
                 .filter(|child| is_selected(&child["platform"], platforms));
-            pending.extend(selected.filter_map(|child| Some(child["digest"].as_str()?.to_owned())));
+            let omitted = omitted::of(view, repository, &digest)?;
+            let selected = selected.filter_map(|child| Some(child["digest"].as_str()?.to_owned()));
+            pending
+                .extend(selected.filter(|it| !platforms.is_empty() || !omitted.contains_key(it)));
             continue;
         }
         let contents = view.row(&keys::contents(repository, &digest))?;

@@ -13,6 +13,7 @@ pub(crate) mod listing;
 mod lists;
 mod manifests;
 pub(crate) mod object;
+pub(crate) mod omitted;
 mod policy;
 mod pulls;
 mod push;

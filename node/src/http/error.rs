@@ -211,6 +211,22 @@ pub(super) fn waiting(request: &HttpRequest, message: &str) -> HttpResponse {
     response
 }
 
+/// The response to a `GET` for the manifest of a platform that this site does not copy.
+pub(super) fn not_copied(request: &HttpRequest, platforms: &str) -> HttpResponse {
+    let mut message = format!(
+        "this site does not copy the platform {platforms} of this image; pull it from the source, or \
+         ask an administrator to copy that platform too"
+    );
+    let (mut response, code) = if agent::of(request).hides_not_found {
+        message += ". If ctr reads it only for its metadata, pass --skip-metadata";
+        (HttpResponse::Forbidden(), ErrorCode::Denied)
+    } else {
+        (HttpResponse::NotFound(), ErrorCode::ManifestUnknown)
+    };
+    tracing::info!(%code, "{message}");
+    response.json(document(code, &message, &Value::Null))
+}
+
 /// Reports that an upstream is unavailable, without asking the client to wait.
 pub(super) fn bad_gateway(error: &RegistryError) -> HttpResponse {
     log(error);

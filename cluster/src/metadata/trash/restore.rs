@@ -167,6 +167,7 @@ impl<V: View + ?Sized> Step<'_, '_, V> {
             annotations: former.annotations,
             contents: trashed.contents.iter().map(content).collect(),
             is_cached: former.is_cached,
+            omitted: former.omitted,
             ..PutManifest::default()
         };
         let uncounted = usage::uncounted(transaction, &put)?;

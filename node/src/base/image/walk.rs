@@ -1,7 +1,7 @@
 //! Visits the manifests of an image. The caller reads and writes them, from wherever they are.
 
 use std::borrow::Borrow;
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 use roadstead_proto::digest_tag::cosign_tags;
 use roadstead_proto::{Digest, Reference, Tag};
@@ -91,6 +91,18 @@ impl<D: Borrow<Document>> Walk<D> {
         self.pending.push(Step::Store(link, document));
         self.schedule(children, &Role::Child, depth + 1);
         Ok(())
+    }
+
+    /// Leaves out children of the manifest that was just entered. Another index may still lead to them.
+    pub(crate) fn skip_children(&mut self, skipped: &BTreeSet<Digest>) {
+        let is_read = |step: &&Step<D>| matches!(step, Step::Read(_));
+        let children = self.pending.iter().rev().take_while(is_read).count();
+        let is_skipped = |step: &mut Step<D>| {
+            matches!(step, Step::Read(Link { reference: Reference::Digest(digest), .. })
+                if skipped.contains(digest))
+        };
+        let first = self.pending.len() - children;
+        self.pending.extract_if(first.., is_skipped).for_each(drop);
     }
 
     /// Continues with the referrers of a manifest at `depth`, and those of cosign's tags that may exist.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use roadstead_cluster::changes::Names;
-use roadstead_proto::{Digest, Reference};
+use roadstead_proto::{Digest, Reference, platform};
 use serde::{Deserialize, Serialize};
 
 use super::Head;
@@ -110,6 +110,9 @@ pub(crate) struct Details {
     pub(crate) subject: Option<Digest>,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) children: Vec<Digest>,
+    /// The children that a copy has left out on purpose, with their platforms.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) omitted: BTreeMap<String, platform::Names>,
     /// Whether a blob is marked damaged.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) is_damaged: bool,

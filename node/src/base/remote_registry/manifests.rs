@@ -1,11 +1,14 @@
 //! Manifests and tags.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use reqwest::{Method, Response};
 use roadstead_proto::manifest::Content;
 use roadstead_proto::media_type::{
     DOCKER_MANIFEST, MANIFESTS, OCI_IMAGE_INDEX, OCI_IMAGE_MANIFEST,
 };
+use roadstead_proto::platform::{self, Names};
 use roadstead_proto::rpc::state::Forwarded;
 use roadstead_proto::{Algorithm, Digest, Manifest, MediaType, Reference, RepositoryName, Tag};
 use serde_json::{Value, json};
@@ -13,8 +16,8 @@ use uuid::Uuid;
 
 use super::response::{body, header};
 use super::sites::{
-    DELETED, EXPIRED, GATE, OFFER, Offer, PULLED, PUSH_TIME, Question, REPLACED, STATE, State,
-    TAG_TIME, TagTimes,
+    DELETED, EXPIRED, GATE, OFFER, OMITTED, Offer, PULLED, PUSH_TIME, Question, REPLACED, STATE,
+    State, TAG_TIME, TagTimes,
 };
 use super::transport::Call;
 use super::{Client, Error, optional};
@@ -67,11 +70,13 @@ pub(crate) struct Blob {
 }
 
 /// A valid manifest and its exact bytes.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Document {
     pub(crate) digest: Digest,
     pub(crate) body: Bytes,
     pub(crate) manifest: Box<Manifest>,
+    /// The platforms that this copy of an index may lack, because its source or a filter omits them.
+    pub(crate) omitted: Names,
 }
 
 impl Document {
@@ -85,6 +90,7 @@ impl Document {
             digest: algorithm.digest(&body),
             body,
             manifest,
+            omitted: Names::new(),
         })
     }
 
@@ -92,6 +98,25 @@ impl Document {
     pub(crate) fn children(&self) -> impl Iterator<Item = &Digest> {
         let contents = self.manifest.requirements().into_iter();
         contents.filter_map(|content| content.is_manifest.then_some(content.digest))
+    }
+
+    /// Omits the platforms that `filter` does not select. Returns their manifests.
+    pub(crate) fn omit_unselected(&mut self, filter: &[String]) -> BTreeSet<Digest> {
+        if filter.is_empty() {
+            return BTreeSet::new();
+        }
+        let entries = platform::unwanted_entries(&self.body, |it| platform::selects(filter, it));
+        self.omitted.extend(entries.values().flatten().cloned());
+        entries.into_keys().collect()
+    }
+
+    /// Returns the manifests of the omitted platforms.
+    pub(crate) fn omitted_children(&self) -> BTreeSet<Digest> {
+        if self.omitted.is_empty() {
+            return BTreeSet::new();
+        }
+        let entries = platform::unwanted_entries(&self.body, |it| !self.omitted.contains(it));
+        entries.into_keys().collect()
     }
 
     /// Returns the config and the layers.
@@ -126,6 +151,23 @@ fn digest_of(reference: &Reference, response: &Response) -> Option<Digest> {
     match reference {
         Reference::Digest(digest) => Some(digest.clone()),
         Reference::Tag(_) => header(response, "docker-content-digest")?.parse().ok(),
+    }
+}
+
+/// Adds the likely cause if a registry misses the content of an index that omits platforms.
+fn explain_omission(error: Error, index: &Document) -> Error {
+    match error {
+        Error::Status { status, detail }
+            if !index.omitted.is_empty() && detail.contains("BLOB_UNKNOWN") =>
+        {
+            let detail = format!(
+                "{detail}; the copy omits {}, so the registry must be Roadstead 0.7 or later, or be \
+                 configured to accept sparse indexes",
+                platform::join(&index.omitted)
+            );
+            Error::Status { status, detail }
+        }
+        error => error,
     }
 }
 
@@ -283,11 +325,13 @@ impl Client {
         let algorithm = expected
             .as_ref()
             .map_or(Algorithm::Sha256, Digest::algorithm);
-        let document = Document::parse(
+        let omitted = header(&response, OMITTED).map(platform::split);
+        let mut document = Document::parse(
             body(response, MANIFEST_BYTES_MAX).await?,
             algorithm,
             media_type.as_ref(),
         )?;
+        document.omitted = omitted.unwrap_or_default();
         match expected {
             Some(expected) if expected != document.digest => Err(Error::invalid(format!(
                 "manifest {expected} does not match its digest"
@@ -356,8 +400,13 @@ impl Client {
             call.headers
                 .push((PUSH_TIME, push.unwrap_or(0).to_string()));
         }
+        if !document.omitted.is_empty() {
+            call.headers
+                .push((OMITTED, platform::join(&document.omitted)));
+        }
         call.body = document.body.clone();
-        let response = self.send(&call).await?;
+        let response = self.send(&call).await;
+        let response = response.map_err(|error| explain_omission(error, document))?;
         if call.url.query().is_some() && header(&response, "oci-tag").is_none() {
             return Err(Error::invalid(
                 "it cannot tag manifests with this digest algorithm",

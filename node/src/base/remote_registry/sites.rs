@@ -33,6 +33,10 @@ pub(crate) const DELETED: &str = "roadstead-deleted";
 /// response has the header [`GATE`] if it has.
 pub(crate) const REPLACED: &str = "roadstead-replaced";
 
+/// The platforms that the copy of an index lacks on purpose, separated by commas. A rule or a bundle
+/// gets it in the response to a `GET`, and passes it on in its `PUT`.
+pub(crate) const OMITTED: &str = "roadstead-omitted-platforms";
+
 /// Makes a pull-through cache answer a read with what it has stored, without asking its upstream.
 pub(crate) const STORED: &str = "roadstead-stored";
 

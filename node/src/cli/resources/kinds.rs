@@ -121,6 +121,7 @@ static NOUNS: [Noun; 7] = [
             text("url", "URL", "URL of the remote registry").required(true),
             list("repositories", "repository", "PATTERN", "Source repositories to copy. Repeatable").required(true),
             list("tags", "tag", "PATTERN", "Copy only these tags. Repeatable"),
+            list("platforms", "platform", "PLATFORM", "Copy only this platform of each index, such as linux/amd64. Repeatable"),
             text("sourceprefix", "PREFIX", "Prefix to remove from names").long("source-prefix"),
             text("targetprefix", "PREFIX", "Prefix to add to names").long("target-prefix"),
             switch("delete", "Also delete at the target what the source deletes"),

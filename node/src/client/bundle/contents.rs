@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roadstead_proto::{Digest, RepositoryName, Tag};
+use roadstead_proto::{Digest, RepositoryName, Tag, platform};
 use serde::{Deserialize, Serialize};
 
 use super::Error;
@@ -41,8 +41,11 @@ pub(super) struct Contents {
     /// What else the next `--since` must know of this bundle and the earlier ones.
     #[serde(default)]
     pub(super) sent: Sent,
-    /// The manifests that an index lists and the source did not have.
+    /// The manifests that an index lists and the bundle may lack.
     pub(super) absent: BTreeSet<Digest>,
+    /// The platforms that each index lacks on purpose.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) omitted_platforms: BTreeMap<Digest, platform::Names>,
     /// Empty unless the bundle is split.
     pub(super) parts: Vec<Part>,
 }

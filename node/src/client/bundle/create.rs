@@ -1,6 +1,7 @@
 //! Writes the selected images of a registry to a bundle.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::rc::Rc;
 use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
@@ -39,6 +40,8 @@ pub(crate) struct Creation {
     pub(crate) selectors: Vec<Selector>,
     /// Those of the selectors that are on the command line.
     pub(crate) arguments: Vec<Selector>,
+    /// The platforms to include of each index. Without any, all are.
+    pub(crate) platforms: Vec<String>,
     /// The blobs to omit.
     pub(crate) known: Inventory,
     pub(crate) destination: Destination,
@@ -88,9 +91,11 @@ impl Image {
         documents.flat_map(|it| it.blobs())
     }
 
-    fn row(&self, result: Result<Status, String>) -> Row {
+    fn row(&self, all: &Manifests, result: Result<Status, String>) -> Row {
         let root = &self.entries[0];
-        let mut row = Row::new(&root.name(), Some(&root.digest), result).lacking(&self.absent);
+        let mut row = Row::new(&root.name(), Some(&root.digest), result)
+            .omitting(all.get(&root.digest).map(Rc::as_ref))
+            .lacking(&self.absent);
         if self.is_stale && row.status == Status::Included {
             row.reason = Some(match &row.reason {
                 Some(reason) => format!("{STALE}; {reason}"),
@@ -177,7 +182,7 @@ fn too_large() -> Error {
 
 impl Creator<'_> {
     async fn find(&mut self) -> Result<Vec<Image>, Error> {
-        let client = self.client;
+        let (client, platforms) = (self.client, &self.creation.platforms);
         self.progress.set_message("listing images");
         let (wanted, failures) = select(client, &self.creation.selectors).await?;
         self.report.images = failures;
@@ -185,7 +190,7 @@ impl Creator<'_> {
             return Err(too_large());
         }
         let found = stream::iter(&wanted).map(|it| async move {
-            match source::read(client, it).await {
+            match source::read(client, it, platforms).await {
                 Ok(found) => Ok((it, Ok(found))),
                 Err(error) => error.into_reason(client).await.map(|why| (it, Err(why))),
             }
@@ -400,7 +405,7 @@ impl Creator<'_> {
                 problem.or(child.map(|it| format!("its index has a false size for {it}")));
             let result = problem.map_or(Ok(Status::Included), Err);
             let is_included = result.is_ok();
-            self.report.images.push(image.row(result));
+            self.report.images.push(image.row(&self.manifests, result));
             if !is_included {
                 continue;
             }
@@ -429,6 +434,13 @@ impl Creator<'_> {
             absent.extend(image.absent.iter().cloned());
             included.push(image.selected(&self.manifests));
         }
+        let mut omitted_platforms = BTreeMap::new();
+        for index in manifests.iter().filter_map(|it| self.manifests.get(it)) {
+            if !index.omitted.is_empty() {
+                absent.extend(index.omitted_children());
+                omitted_platforms.insert(index.digest.clone(), index.omitted.clone());
+            }
+        }
         (self.report.blobs, self.report.omitted_blobs) = (blobs.len() as u64, omitted.len() as u64);
         let is_listed = |it: &Digest| blobs.contains_key(it) || omitted.contains_key(it);
         let Creation {
@@ -446,6 +458,7 @@ impl Creator<'_> {
             blobs,
             omitted,
             absent,
+            omitted_platforms,
             parts: Vec::new(),
         };
         (contents, manifests)

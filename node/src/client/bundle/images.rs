@@ -34,9 +34,16 @@ impl Manifests {
 
     pub(super) fn insert(&mut self, document: impl Into<Rc<Document>>) -> Result<(), Error> {
         let document = document.into();
-        if !self.all.contains_key(&document.digest) {
-            self.bytes += document.body.len();
-            self.all.insert(document.digest.clone(), document);
+        match self.all.get_mut(&document.digest) {
+            None => {
+                self.bytes += document.body.len();
+                self.all.insert(document.digest.clone(), document);
+            }
+            // Two repositories can have different platforms of one index.
+            Some(known) if !document.omitted.is_subset(&known.omitted) => {
+                Rc::make_mut(known).omitted.extend(document.omitted.clone());
+            }
+            Some(_) => {}
         }
         if self.bytes > MANIFESTS_BYTES_MAX {
             let limit = format::size(MANIFESTS_BYTES_MAX as u64);
@@ -82,7 +89,7 @@ pub(super) struct Image {
     pub(super) root: Entry,
     /// What to push, in order. The image's own tag is last, so it never lacks its signatures.
     pub(super) steps: Vec<Entry>,
-    /// Manifests that an index lists and the layout does not have.
+    /// Manifests that an index lists and the layout does not have, unless it omits them on purpose.
     pub(super) absent: Vec<Digest>,
     pub(super) attachments: usize,
 }
@@ -116,7 +123,12 @@ impl Grouping<'_> {
                         Reference::Digest(digest) => digest,
                     };
                     match self.manifests.get(digest) {
-                        Some(document) => walk.enter(link, Rc::clone(document))?,
+                        Some(document) => {
+                            let mut omitted = document.omitted_children();
+                            omitted.retain(|child| self.manifests.get(child).is_none());
+                            walk.enter(link, Rc::clone(document))?;
+                            walk.skip_children(&omitted);
+                        }
                         None => image.absent.push(digest.clone()),
                     }
                 }

@@ -32,7 +32,7 @@ pub(crate) struct Inventory {
 }
 
 async fn intact_blobs(client: &Client, wanted: &Wanted) -> Result<Vec<Digest>, Error> {
-    let (found, mut digests) = (source::read(client, wanted).await?, Vec::new());
+    let (found, mut digests) = (source::read(client, wanted, &[]).await?, Vec::new());
     for (digest, blob) in found.documents.iter().flat_map(|document| document.blobs()) {
         let head = || client.head_size(&wanted.repository, digest);
         let is_certain = !found.may_lack_blobs && !blob.is_optional;

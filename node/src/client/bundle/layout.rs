@@ -289,7 +289,11 @@ impl Bundle {
             None if *role == Role::Child && may_be_absent() => return Ok(None),
             None => format!("the manifest {name} is missing"),
             Some(body) => match Document::parse(body.into(), digest.algorithm(), None) {
-                Ok(document) if document.digest == *digest => return Ok(Some(document)),
+                Ok(mut document) if document.digest == *digest => {
+                    let omitted = contents.and_then(|it| it.omitted_platforms.get(digest));
+                    document.omitted = omitted.cloned().unwrap_or_default();
+                    return Ok(Some(document));
+                }
                 _ => format!("{name} is altered, or is not a supported manifest"),
             },
         };
@@ -436,8 +440,9 @@ impl Bundle {
                 Some(digest) => Err(format!("the layout lacks {digest}")),
                 None => Ok(Status::Included),
             };
+            let index = self.manifests.get(&image.root.digest).map(Rc::as_ref);
             InspectedImage {
-                row: Row::new(&image.root.name(), Some(&image.root.digest), result),
+                row: Row::new(&image.root.name(), Some(&image.root.digest), result).omitting(index),
                 push_time_unix_ms: image.root.push_time,
                 attachments: image.attachments,
             }

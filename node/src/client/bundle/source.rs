@@ -1,5 +1,7 @@
 //! Reads the manifests of one image from a registry, with its platforms and attachments.
 
+use std::collections::BTreeSet;
+
 use roadstead_cluster::unix_ms;
 use roadstead_proto::{Digest, Reference, RepositoryName};
 
@@ -16,7 +18,7 @@ pub(super) struct Found {
     /// The image itself, then its attachments.
     pub(super) entries: Vec<Entry>,
     pub(super) documents: Vec<Document>,
-    /// Manifests that an index lists and the registry does not have.
+    /// Manifests that an index lists and the registry does not have, unless it omits them on purpose.
     pub(super) absent: Vec<Digest>,
     /// Whether the registry has lost one of the blobs, or is a cache that may not have fetched them.
     pub(super) may_lack_blobs: bool,
@@ -51,23 +53,33 @@ async fn pull(
     Err(Error::Image(describe_attachment(label, &refusal)))
 }
 
-pub(super) async fn read(client: &Client, wanted: &Wanted) -> Result<Found, Error> {
+/// Reads only the selected `platforms` of an index, or all if there are none.
+pub(super) async fn read(
+    client: &Client,
+    wanted: &Wanted,
+    platforms: &[String],
+) -> Result<Found, Error> {
     let name = &wanted.repository;
-    let mut found = Found::default();
+    let (mut found, mut omitted) = (Found::default(), BTreeSet::new());
     let mut walk = Walk::new(wanted.reference.clone(), 0);
     while let Some(step) = walk.next() {
         match step {
             Step::Read(link) => match (Box::pin(pull(client, name, &link)).await?, &link.reference)
             {
-                (Some(document), _) => {
+                (Some(mut document), _) => {
                     Box::pin(found.add(client, wanted, &link, &document)).await?;
+                    let unselected = document.omit_unselected(platforms);
+                    omitted.extend(document.omitted_children());
                     walk.enter(link, document)?;
+                    walk.skip_children(&unselected);
                 }
                 _ if link.role == Role::Root => return Err(Error::Image(NO_MATCH.to_owned())),
-                (_, Reference::Digest(digest)) if link.role == Role::Child => {
+                (_, Reference::Digest(digest))
+                    if link.role == Role::Child && !omitted.contains(digest) =>
+                {
                     found.absent.push(digest.clone())
                 }
-                // The attachment has just been deleted.
+                // The registry omits the platform, or the attachment has just been deleted.
                 _ => {}
             },
             Step::Store(link, document) => {

@@ -196,6 +196,7 @@ fn write_split(path: &Path, signer: &Signer) {
             carried: Vec::new(),
             sent: Default::default(),
             absent: [].into(),
+            omitted_platforms: [].into(),
             parts,
         });
         let list = list.unwrap();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use roadstead_proto::{RepositoryGlob, Tag, wildcard};
+use roadstead_proto::{RepositoryGlob, Tag, platform, wildcard};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use url::Url;
@@ -61,6 +61,10 @@ pub(crate) struct ReplicationRule {
     /// Globs of tags to skip.
     #[serde(rename = "exclude.tags", with = "As::<Vec<TagGlob>>")]
     excluded_tags: Vec<String>,
+    /// Platforms to copy of each index, such as `linux/amd64`. Digests and signatures stay valid.
+    #[serde(with = "As::<Vec<Platform>>")]
+    #[schemars(extend("otherwise" = "all platforms"))]
+    pub(crate) platforms: Vec<String>,
     /// Prefix to remove from names. Repositories outside it are skipped.
     #[serde(rename = "sourceprefix", with = "As::<Prefix>")]
     #[schemars(extend("default" = "", "unset" = "false"))]
@@ -97,6 +101,10 @@ pub(crate) struct OtherKeys {
 }
 
 form!(Other: OtherKeys => Remote, |keys| Ok(keys.remote.at(keys.url)));
+
+form!(Platform: String => String, |text| {
+    platform::parse(&text).map_err(|error| error.to_string())
+});
 
 text_form!(Name => String, "up to 128 letters, digits and `._-`", |text| {
     text.parse::<Tag>().ok().map(|name| name.to_string())

@@ -129,3 +129,9 @@ pub(super) const TAG_VALUES_MAX: usize = 256;
 
 /// Blobs whose first byte one request of a replication check reads concurrently.
 pub(super) const BLOBS_EXAMINED_AT_ONCE: usize = 16;
+
+/// Maximum number of manifests that the copy of an index may omit. Its row lists them.
+pub(super) const OMITTED_MAX: usize = 256;
+
+/// Maximum number of indexes that are read to explain why a manifest is absent.
+pub(super) const OMITTING_INDEXES_MAX: usize = 8;

@@ -13,6 +13,7 @@ use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::{Digest, Reference, Tag};
 
 use super::limits::{LISTING_PAGE, TAG_VALUES_MAX};
+use super::omitted;
 use crate::base::remote_registry::listing::{Deleter, Deletion, Details, Entry, Identity, Listing};
 
 /// Lists the images to which `names` lead, or without any the page after `last`.
@@ -234,6 +235,7 @@ impl Reader<'_> {
                 undone: undone(deleted),
                 subject: row.subject.parse().ok(),
                 children,
+                omitted: omitted::of_row(view, repository, &row)?,
                 is_damaged,
                 is_cached: row.is_cached,
                 pulled: pulled.map(|it| (it, it.saturating_add(self.resolution_ms))),

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::{CommandError, Seen, expect_outcome, read};
 use roadstead_proto::digest_tag::is_attachment_tag;
+use roadstead_proto::platform::Names;
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{Content, DeleteManifest, DeleteTag, PutManifest};
 use roadstead_proto::rpc::state::Forwarded;
@@ -42,6 +43,7 @@ impl StoredManifest {
             digest: self.digest.parse()?,
             body: self.body,
             manifest: Box::new(manifest),
+            omitted: Names::new(),
         })
     }
 }
@@ -316,6 +318,9 @@ impl Push<'_> {
                 put.origin_unix_ms = times.push.unwrap_or(0);
             }
         }
+        if let Some(platforms) = self.omitted.filter(|it| !it.is_empty()) {
+            Box::pin(registry.allow_omission(&mut put, platforms)).await?;
+        }
         if !put.is_cached {
             registry.check_signatures_kept(&put).await?;
             registry.check_tags_movable(&put).await?;
@@ -356,6 +361,7 @@ pub(crate) fn manifest_command(
         is_cached: false,
         replica_unix_ms: None,
         origin_unix_ms: 0,
+        omitted: [].into(),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Defines `Push`, the only way to add content to the registry.
 
+use roadstead_proto::platform::Names;
 use roadstead_proto::{RepositoryName, UploadId};
 
 use super::Registry;
@@ -14,6 +15,7 @@ pub(crate) struct Push<'a> {
     pub(super) registry: &'a Registry,
     /// `None` for copies that an operator configured, to which repository classes do not apply.
     pub(super) client: Option<&'a Principal>,
+    pub(super) omitted: Option<&'a Names>,
 }
 
 impl Registry {
@@ -29,6 +31,7 @@ impl Registry {
         Ok(Push {
             registry: self,
             client: None,
+            omitted: None,
         })
     }
 
@@ -53,6 +56,12 @@ impl Registry {
 }
 
 impl<'a> Push<'a> {
+    /// Lets an index lack the manifests of these platforms. Only a copy may do that.
+    pub(crate) fn omitting(self, platforms: &'a Names) -> Self {
+        let omitted = Some(platforms);
+        Self { omitted, ..self }
+    }
+
     /// Returns the handle that begins, continues and commits uploads.
     pub(crate) fn uploads(self) -> &'a Uploads {
         &self.registry.uploads

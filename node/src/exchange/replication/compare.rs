@@ -220,7 +220,8 @@ impl<'a> Comparison<'a> {
                 None => is_thorough || self.terms.focus.contains(it),
             });
         self.covered.extend(members);
-        differs
+        // A source without listings does not show which platforms it has.
+        differs || !self.listed.source.is_complete() && self.listed.is_too_narrow(digest)
     }
 
     fn tags(&mut self) {
@@ -264,9 +265,11 @@ impl<'a> Comparison<'a> {
             return self.actions.push(Action::Withhold(name.clone()));
         }
         // `cosign copy` names each manifest after its digest, and tags the image as well.
-        if referrers_subject(tag.as_str()).is_some()
-            && self.covered.contains(&Reference::Digest(digest.clone()))
-        {
+        let is_alias = referrers_subject(tag.as_str()).is_some();
+        if is_alias && work.is_new && self.listed.is_unselected(digest) {
+            return;
+        }
+        if is_alias && self.covered.contains(&Reference::Digest(digest.clone())) {
             work.need = work.is_new.then(|| Need::Subject(digest.clone()));
         }
         let Some(theirs) = theirs.filter(|_| work.step != Step::Tag) else {

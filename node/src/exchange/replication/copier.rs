@@ -206,6 +206,11 @@ impl<'a> Copier<'a> {
             .await
     }
 
+    /// The platforms to copy. Without any, all are.
+    pub(super) fn platforms(&self) -> &'a [String] {
+        self.rule.map_or(&[], |it| &it.config.platforms)
+    }
+
     /// The rule, if it copies in this direction.
     pub(super) fn rule_that(&self, direction: Direction) -> Option<&'a Route> {
         self.rule.filter(|it| it.config.direction == direction)

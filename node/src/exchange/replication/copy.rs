@@ -5,6 +5,7 @@
 mod attachments;
 mod blobs;
 mod content;
+mod platforms;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex};
@@ -100,6 +101,7 @@ impl<'a> ImageCopy<'a> {
     /// A tag is written only after those before `place`.
     pub(super) async fn run(&self, work: &Work, place: &Place) -> Result<Outcome, Error> {
         match (work.step, &work.name) {
+            (_, name) if work.need.is_none() && self.is_left_to_index(name).boxed().await? => {}
             _ if self.is_unwanted(work).boxed().await? => lock(&self.findings).is_unwanted = true,
             (Step::Tag, Reference::Tag(tag)) => self.tag(tag, work, place).boxed().await?,
             (Step::List, Reference::Tag(tag)) => {
@@ -201,7 +203,10 @@ impl<'a> ImageCopy<'a> {
             None => self.document(digest).await?,
             known => known,
         };
-        Ok(document.ok_or_else(|| RegistryError::ManifestUnknown(digest.to_string()))?)
+        let unknown = || RegistryError::ManifestUnknown(digest.to_string());
+        let mut document = document.ok_or_else(unknown)?;
+        document.omit_unselected(self.copier.platforms());
+        Ok(document)
     }
 
     async fn tag(&self, tag: &Tag, work: &Work, place: &Place) -> Result<(), Error> {

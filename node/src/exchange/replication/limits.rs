@@ -79,3 +79,6 @@ pub(super) const DIFFERENCES_MAX: usize = 100;
 
 /// Findings that are stored with the result of a check.
 pub(super) const EXAMPLES_MAX: usize = 5;
+
+/// The largest config that is read to find the platform of an untagged image.
+pub(super) const CONFIG_BYTES_MAX: u64 = 1 << 20;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use roadstead_proto::digest_tag::cosign_tags;
-use roadstead_proto::{Digest, Reference};
+use roadstead_proto::{Digest, Reference, platform};
 
 use super::forwarding::OTHER_PRODUCT;
 use crate::base::remote_registry::listing::{Entry, Listing};
@@ -17,6 +17,10 @@ pub(super) struct Listed {
     pub(super) hidden: BTreeSet<Reference>,
     /// The source's referrers, by subject.
     referrers: HashMap<Digest, Vec<Digest>>,
+    /// The manifests that the target omits and the rule does not select, with their indexes.
+    unselected: HashMap<String, HashSet<Digest>>,
+    /// The target's indexes that omit a platform which the rule selects.
+    too_narrow: HashSet<Digest>,
 }
 
 /// Returns the name by which sites know the author of a listing; empty for a site of release 0.6, and
@@ -44,7 +48,7 @@ pub(super) fn held(
 }
 
 impl Listed {
-    pub(super) fn new(source: Listing, target: Listing) -> Self {
+    pub(super) fn new(source: Listing, target: Listing, platforms: &[String]) -> Self {
         let mut referrers = HashMap::<_, Vec<_>>::new();
         for Entry {
             digest, details, ..
@@ -57,11 +61,23 @@ impl Listed {
                     .push(digest.clone());
             }
         }
+        let (mut unselected, mut too_narrow) = (HashMap::<_, HashSet<_>>::new(), HashSet::new());
+        for index in target.entries.values() {
+            for (child, names) in &index.details.omitted {
+                let indexes = match names.iter().any(|it| platform::selects(platforms, it)) {
+                    true => &mut too_narrow,
+                    false => unselected.entry(child.clone()).or_default(),
+                };
+                indexes.insert(index.digest.clone());
+            }
+        }
         Self {
             source,
             target,
             hidden: BTreeSet::new(),
             referrers,
+            unselected,
+            too_narrow,
         }
     }
 
@@ -75,19 +91,39 @@ impl Listed {
         self.source.is_complete().then(listed)
     }
 
+    /// Returns whether the target omits a manifest, as the rule wants it to.
+    pub(super) fn is_unselected(&self, digest: &Digest) -> bool {
+        self.unselected.contains_key(digest.as_str())
+    }
+
+    /// Returns whether the target's copy of an image omits a platform that the rule selects.
+    pub(super) fn is_too_narrow(&self, root: &Digest) -> bool {
+        let (mut seen, mut pending) = (HashSet::new(), vec![root]);
+        while let Some(digest) = pending.pop() {
+            if self.too_narrow.contains(digest) {
+                return true;
+            }
+            let entry = self.target.manifest(digest).filter(|_| seen.insert(digest));
+            pending.extend(entry.into_iter().flat_map(|it| &it.details.children));
+        }
+        false
+    }
+
     /// Returns a manifest of the source with its platforms and attachments, as far as they are listed.
+    /// A platform that the target omits counts only if the rule selects it.
     pub(super) fn members(&self, root: &Digest) -> HashSet<Reference> {
         let (mut members, mut pending) = (HashSet::new(), vec![root]);
         while let Some(digest) = pending.pop() {
             if !members.insert(Reference::Digest(digest.clone())) {
                 continue;
             }
-            pending.extend(
-                self.source
-                    .manifest(digest)
-                    .into_iter()
-                    .flat_map(|it| &it.details.children),
-            );
+            let is_member = |child: &&Digest| {
+                let indexes = self.unselected.get(child.as_str());
+                indexes.is_none_or(|indexes| !indexes.contains(digest))
+            };
+            let entry = self.source.manifest(digest);
+            let children = entry.into_iter().flat_map(|it| &it.details.children);
+            pending.extend(children.filter(is_member));
             pending.extend(self.referrers.get(digest).into_iter().flatten());
             for tag in cosign_tags(digest.as_str()).into_iter().map(Reference::Tag) {
                 if let Some(entry) = self.source.entries.get(&tag) {

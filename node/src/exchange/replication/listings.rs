@@ -217,7 +217,7 @@ pub(super) async fn read(
             listing.deletions.remove(tag);
         }
     }
-    let mut listed = Listed::new(source, target);
+    let mut listed = Listed::new(source, target, &rule.config.platforms);
     listed.hidden = hidden;
     Ok((listed, failures))
 }

@@ -237,10 +237,11 @@ impl Site for Local {
     ) -> Result<Option<Document>, Error> {
         let reference = Reference::Digest(digest.clone());
         let stored = optional(self.registry().manifest(name, &reference, u64::MAX).await)?;
-        if stored.is_some() {
-            review::check_content(self.metadata(), name.as_str(), digest.as_str())?;
-        }
-        Ok(stored.map(|stored| stored.parse()).transpose()?)
+        let Some(stored) = stored else {
+            return Ok(None);
+        };
+        review::check_content(self.metadata(), name.as_str(), digest.as_str())?;
+        Ok(Some(self.registry().document(name, stored)?))
     }
 
     async fn referrers(
@@ -327,17 +328,19 @@ impl Site for Local {
             digest,
             body,
             manifest,
+            omitted,
         } = document;
         let provenance = times.map_or(Provenance::Client, Provenance::Replica);
-        push.put_manifest(
-            provenance,
-            name,
-            Some(digest),
-            tags,
-            Some(&manifest.media_type),
-            body.clone(),
-        )
-        .await?;
+        push.omitting(omitted)
+            .put_manifest(
+                provenance,
+                name,
+                Some(digest),
+                tags,
+                Some(&manifest.media_type),
+                body.clone(),
+            )
+            .await?;
         Ok(())
     }
 

@@ -5,7 +5,7 @@ use actix_web::http::Method;
 use actix_web::http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_NONE_MATCH, LOCATION};
 use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
 use roadstead_proto::rpc::state::trash_record::Cause;
-use roadstead_proto::{MediaType, Reference, RepositoryName, Tag};
+use roadstead_proto::{MediaType, Reference, RepositoryName, Tag, platform};
 
 use super::{previous, sites};
 use crate::base::agent::Product;
@@ -157,12 +157,16 @@ pub(crate) async fn get(
 ) -> Result<HttpResponse, RegistryError> {
     loop {
         let pulled = pull(shared, request, name, reference).await;
-        if matches!(
-            pulled,
-            Err(PullError::Registry(RegistryError::ManifestUnknown(_)))
-        ) && Box::pin(previous::doubts_absence(shared, request, name, reference)).await?
-        {
-            return Ok(sites::unconfirmed_absence());
+        if let Err(PullError::Registry(RegistryError::ManifestUnknown(_))) = pulled {
+            if Box::pin(previous::doubts_absence(shared, request, name, reference)).await? {
+                return Ok(sites::unconfirmed_absence());
+            }
+            if let Reference::Digest(digest) = reference
+                && let Some(platforms) = shared.registry.omitted_as(name, digest)?
+            {
+                let platforms = platform::join(&platforms);
+                return Ok(crate::http::error::not_copied(request, &platforms));
+            }
         }
         let pulled = match pulled {
             Ok(pulled) => pulled,
@@ -173,6 +177,7 @@ pub(crate) async fn get(
             return Ok(with_headers(HttpResponse::NotModified(), reference, &pulled).finish());
         }
         let mut response = with_headers(HttpResponse::Ok(), reference, &pulled);
+        sites::name_omitted(shared, request, name, found, &mut response)?;
         if found.size <= SMALL_BYTES {
             return Ok(response.body(pulled.manifest.body));
         }
@@ -226,6 +231,7 @@ pub(crate) async fn put(
         return Ok(HttpResponse::Created().finish());
     }
     let pushed = push
+        .omitting(&sites::omitted(request))
         .put_manifest(provenance, name, expected, &tags, declared.as_ref(), body)
         .await?;
     let mut response = HttpResponse::Created();

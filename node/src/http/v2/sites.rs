@@ -4,13 +4,17 @@
 use actix_web::http::header::CACHE_CONTROL;
 use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
 use roadstead_cluster::deleted::IMPORT_ORIGIN;
+use roadstead_proto::platform::{self, Names};
 use roadstead_proto::rpc::state::Forwarded;
 use roadstead_proto::{Reference, RepositoryName};
 
 use crate::base::agent::Product;
 use crate::base::error::RegistryError;
-use crate::base::remote_registry::sites::{DELETED, PULLED, PUSH_TIME, STATE, TAG_TIME, TagTimes};
-use crate::content::registry::{Provenance, replicas};
+use crate::base::remote_registry::sites::{
+    DELETED, OMITTED, PULLED, PUSH_TIME, STATE, TAG_TIME, TagTimes,
+};
+use crate::content::registry::listing::is_image;
+use crate::content::registry::{Provenance, StoredManifest, replicas};
 use crate::http::limits::QUOTED_MAX;
 use crate::http::response::NO_CACHE;
 use crate::http::{Shared, agent};
@@ -69,6 +73,33 @@ pub(super) fn provenance(request: &HttpRequest) -> Result<Provenance, RegistryEr
         (!agent::of(request).is_replication() && tag != TagTimes::FORCED.tag).then_some(tag);
     let push = time(request, PUSH_TIME)?.or(claimed);
     Ok(Provenance::Replica(TagTimes { tag, push }))
+}
+
+/// Returns the platforms that the copy of an index omits. A client's push must be complete.
+pub(super) fn omitted(request: &HttpRequest) -> Names {
+    let value = request.headers().get(OMITTED);
+    let value = value.filter(|_| agent::of(request).is_copier());
+    let names = value.and_then(|it| it.to_str().ok()).map(platform::split);
+    names.unwrap_or_default()
+}
+
+/// Tells a rule or a bundle which platforms an index omits, so that its own copy may omit them too.
+pub(super) fn name_omitted(
+    shared: &Shared,
+    request: &HttpRequest,
+    name: &RepositoryName,
+    manifest: &StoredManifest,
+    response: &mut HttpResponseBuilder,
+) -> Result<(), RegistryError> {
+    if is_image(&manifest.media_type) || !agent::of(request).is_copier() {
+        return Ok(());
+    }
+    let omitted = shared.registry.omitted_platforms(name, &manifest.digest)?;
+    if !omitted.is_empty() {
+        response.insert_header((OMITTED, platform::join(&omitted)));
+        response.insert_header((CACHE_CONTROL, NO_CACHE));
+    }
+    Ok(())
 }
 
 /// Adds the tag time and replication state that a `HEAD` requests, once `reference` has resolved to

@@ -10,6 +10,7 @@ use roadstead_proto::{Manifest, MediaType};
 
 use super::limits::{IMAGE_CHECK_THREADS, IMAGE_MANIFESTS_MAX, TAGS_PER_STEP};
 use crate::base::task::spawn_blocking;
+use crate::content::registry::omitted;
 
 /// A tag whose image references content that is missing from its repository.
 #[derive(Debug)]
@@ -92,7 +93,7 @@ fn check(view: &dyn View, repository: &str, tag: &str) -> Result<Option<Incomple
     }))
 }
 
-/// Describes each absent or damaged part of an image.
+/// Describes each absent or damaged part of an image. A platform that its copy omits is no part.
 pub(crate) fn lacking(view: &dyn View, repository: &str, root: &str) -> Result<Vec<String>, Fault> {
     let (mut lacking, mut seen) = (Vec::new(), HashSet::new());
     let mut pending = vec![root.to_owned()];
@@ -111,9 +112,13 @@ pub(crate) fn lacking(view: &dyn View, repository: &str, root: &str) -> Result<V
         let Ok(manifest) = Manifest::parse(&body, declared.as_ref()) else {
             continue;
         };
+        let omitted = omitted::of_row(view, repository, &row)?;
         for part in manifest.requirements() {
             let digest = part.digest.to_string();
-            if part.is_optional || !seen.insert((digest.clone(), part.is_manifest)) {
+            if part.is_optional
+                || omitted.contains_key(&digest)
+                || !seen.insert((digest.clone(), part.is_manifest))
+            {
                 continue;
             }
             if part.is_manifest {

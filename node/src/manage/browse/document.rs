@@ -44,7 +44,7 @@ impl Entry {
 
     /// The image that this index entry describes, if it is a BuildKit attestation.
     pub(super) fn attested(&self) -> Option<&str> {
-        self.annotation("vnd.docker.reference.digest")
+        self.annotation(roadstead_proto::platform::ATTESTED)
     }
 }
 

@@ -12,6 +12,7 @@ use super::document::{self, Document, Entry};
 use super::limits::{ENTRIES_MAX, STORE_READS, STORE_TIMEOUT};
 use super::{Browser, Kind, Verdict, present};
 use crate::base::image::Platform;
+use crate::content::registry::omitted;
 use crate::supply_chain::gate::Decision;
 use crate::supply_chain::signatures::Status;
 
@@ -24,6 +25,10 @@ pub(crate) struct Summary {
     pub(crate) media_type: String,
     pub(crate) artifact_type: String,
     pub(crate) platforms: Vec<String>,
+    /// The other platforms of an index, which this site does not copy.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub(crate) omitted_platforms: Vec<String>,
     /// Compressed bytes of distinct configs and layers, over all stored platforms.
     pub(crate) size: Option<u64>,
     /// For a copied tag, the time that the pusher claimed.
@@ -99,7 +104,10 @@ impl Summary {
         };
         let document = Document::brief(view, repository, digest)?;
         let (kind, artifact_type) = Kind::of(&row, &document);
-        let platforms = document.manifests().iter().filter_map(Entry::platform);
+        let omitted = omitted::of_row(view, repository, &row)?;
+        let is_copied = |entry: &&Entry| !omitted.contains_key(entry.digest.as_str());
+        let entries = document.manifests().iter().filter(is_copied);
+        let platforms = entries.filter_map(Entry::platform);
         let mut platforms: Vec<_> = platforms.take(ENTRIES_MAX).collect();
         platforms.dedup();
         let used = activity::of(view, repository, digest)?;
@@ -111,6 +119,7 @@ impl Summary {
             media_type: row.media_type,
             artifact_type,
             platforms,
+            omitted_platforms: Vec::from_iter(omitted::names(&omitted)),
             size: document::size(view, repository, digest)?,
             pushed_at_unix_ms: origin.unwrap_or(row.pushed_at_unix_ms),
             arrived_at_unix_ms: origin.map(|_| row.pushed_at_unix_ms),

@@ -140,7 +140,10 @@ impl Reader<'_> {
             is_recorded: false,
         };
         match Box::pin(self.promoter.puller.pull(&request)).await {
-            Ok(pulled) => Ok(Some(pulled.manifest.parse()?)),
+            Ok(pulled) => {
+                let registry = self.promoter.registry();
+                Ok(Some(registry.document(self.name, pulled.manifest)?))
+            }
             Err(PullError::Registry(RegistryError::ManifestUnknown(_))) => Ok(None),
             // A denial may be wrong if the upstream's signatures could not be fetched.
             Err(PullError::Registry(error)) => match prefetched.err().unwrap_or(error) {
@@ -220,11 +223,14 @@ impl Reader<'_> {
 
     /// Records what a manifest references, within the limits.
     fn count(&mut self, document: &Document) -> Result<(), OperationError> {
+        let omitted = document.omitted_children();
         for content in document.manifest.requirements() {
             let digest = content.digest.clone();
             if !content.is_manifest {
                 *self.blobs.entry(digest).or_default() |= !content.is_optional;
-            } else if self.promoter.registry().policy().demands(&content) {
+            } else if self.promoter.registry().policy().demands(&content)
+                && !omitted.contains(&digest)
+            {
                 self.required.insert(digest);
             }
         }

@@ -207,7 +207,8 @@ impl Writer<'_> {
         document: &Document,
         tags: &[Tag],
     ) -> Result<(), RegistryError> {
-        let pushed = self.push.put_manifest(
+        let push = self.push.omitting(&document.omitted);
+        let pushed = push.put_manifest(
             provenance,
             self.name,
             Some(&document.digest),

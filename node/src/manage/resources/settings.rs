@@ -200,6 +200,25 @@ impl SettingsHandler {
     }
 }
 
+/// Refuses `platforms` while a member may run a release that cannot read that key.
+fn check_platforms(
+    context: &Context<'_>,
+    name: &str,
+    keys: &Settings,
+) -> Result<(), ResourceError> {
+    let (required, current) = (
+        level::SPARSE_INDEXES,
+        context.resources.metadata.feature_level()?,
+    );
+    if current < required
+        && settings::rule(name, &keys.json).is_ok_and(|it| !it.platforms.is_empty())
+    {
+        let error = roadstead_cluster::Error::FeatureLevel { required, current };
+        return Err(ResourceError::Conflict(format!("platforms: {error}")));
+    }
+    Ok(())
+}
+
 /// Returns the patterns of the local repositories that a rule is meant for.
 fn claimed_by(rule: &ReplicationRule) -> Vec<String> {
     match rule.direction {
@@ -246,7 +265,10 @@ impl Handler for SettingsHandler {
         match kind {
             Kind::Webhook => self.check_webhook(context, name, &keys, current.and_then(keys_of))?,
             Kind::Upstream => self.check_upstream(context, name, &keys)?,
-            _ => keys.waits_if_unverified = keys.is_push && self.has_data_directory,
+            _ => {
+                check_platforms(context, name, &keys)?;
+                keys.waits_if_unverified = keys.is_push && self.has_data_directory;
+            }
         }
         if kind == Kind::Upstream && current.is_none() {
             self.check_prefix(context, name)?;

@@ -15,6 +15,7 @@ use super::limits::{IMAGE_MANIFESTS_MAX, PLATFORMS_NAMED_MAX};
 use super::results::Proof;
 use crate::base::image::Platform;
 use crate::content::gate_rules::Rule;
+use crate::content::registry::omitted;
 
 /// The manifests of an image, which is one manifest or an index.
 #[derive(Default)]
@@ -24,6 +25,8 @@ pub(super) struct Image {
     pub(super) indexes: Vec<String>,
     /// The listed manifests that are not stored, as in a pull-through cache.
     pub(super) missing: Vec<String>,
+    /// Those of them that a copy has left out on purpose.
+    omitted: BTreeSet<String>,
 }
 
 impl Image {
@@ -54,6 +57,8 @@ impl Image {
                 .map(|it| it.digest.to_string());
             pending.extend(children.filter(|child| known.insert(child.clone())));
             image.indexes.push(digest);
+            let omitted = omitted::of_row(view, repository, &row)?;
+            image.omitted.extend(omitted.into_keys());
             if known.len() > IMAGE_MANIFESTS_MAX {
                 return Ok(Err(Violation::Other(format!(
                     "cannot be checked: it has more than {IMAGE_MANIFESTS_MAX} manifests"
@@ -61,6 +66,11 @@ impl Image {
             }
         }
         Ok(Ok(image))
+    }
+
+    /// Returns the missing manifests that clients expect to find here.
+    pub(super) fn expected(&self) -> impl Iterator<Item = &String> {
+        self.missing.iter().filter(|it| !self.omitted.contains(*it))
     }
 
     /// Returns the platform of each manifest that an index names one for.
@@ -95,21 +105,18 @@ impl Image {
     }
 }
 
-/// Returns the platforms that an index lists, but that are not stored.
+/// Returns the platforms that an index lists, but that are neither stored nor omitted on purpose.
 pub(crate) fn missing_platforms(
     view: &dyn View,
     repository: &str,
     digest: &str,
 ) -> Result<Vec<String>, Fault> {
     let image = Image::read(view, repository, digest)?.unwrap_or_default();
-    if image.missing.is_empty() {
+    if image.expected().next().is_none() {
         return Ok(Vec::new());
     }
     let mut names = image.names(view, repository)?;
-    let missing = image
-        .missing
-        .iter()
-        .filter_map(|digest| names.remove(digest));
+    let missing = image.expected().filter_map(|digest| names.remove(digest));
     Ok(missing.take(PLATFORMS_NAMED_MAX).collect())
 }
 

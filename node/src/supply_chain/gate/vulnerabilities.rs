@@ -72,7 +72,7 @@ pub(super) fn judge_for(
             return Ok(Err(Violation::Other(reason)));
         }
     }
-    if has_scan || !image.missing.is_empty() {
+    if has_scan || image.expected().next().is_some() {
         return Ok(Ok(proof.while_missing(image.missing)));
     }
     waiting.truncate(PRIORITIZED_MAX);
@@ -87,7 +87,7 @@ pub(super) fn judge_for(
         Some(reason) => Err(Violation::Unscanned(format!(
             "requires a vulnerability scan, which failed: {reason}"
         ))),
-        None => Ok(proof),
+        None => Ok(proof.while_missing(image.missing)),
     })
 }
 

@@ -85,6 +85,11 @@ impl<'a> Examiner<'a> {
                 !self.rule.target_has(pair, &subject).await?
                     && site_has(source, &pair.source, &subject).await?
             }
+            (None, _) => {
+                let copier = Copier::of_rule(self.rule, true);
+                let copy = ImageCopy::new(&copier, pair);
+                copy.is_left_to_index(reference).boxed().await?
+            }
             _ => false,
         };
         if is_covered {
@@ -148,7 +153,13 @@ impl<'a> Examiner<'a> {
                         continue;
                     };
                     match self.counterpart(&link, offered).await? {
-                        Some(document) => walk.enter(link, document)?,
+                        Some(mut document) => {
+                            let copier = Copier::of_rule(self.rule, true);
+                            let copy = ImageCopy::new(&copier, pair);
+                            let skipped = copy.omit_platforms(&mut document).await?;
+                            walk.enter(link, document)?;
+                            walk.skip_children(&skipped);
+                        }
                         None => return self.explain(&link.reference, &link.role).await.map(Some),
                     }
                 }

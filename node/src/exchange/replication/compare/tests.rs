@@ -103,7 +103,8 @@ fn actions(direction: &str, mut keys: Value, east: Site, west: Site) -> Vec<Stri
         Action::Delete(item) => Some(format!("Delete {}", short(&item.name))),
         Action::ReportPull(tag) => Some(format!("ReportPull {tag}")),
     };
-    let actions = compare(&Listed::new(east.0, west.0), &terms);
+    let listed = Listed::new(east.0, west.0, &terms.rule.platforms);
+    let actions = compare(&listed, &terms);
     actions.iter().filter_map(describe).collect()
 }
 
@@ -273,4 +274,70 @@ fn retention_of_a_copy_spares_the_original() {
             expected
         );
     }
+}
+
+/// A site with the index `a`, whose only child is `b`.
+fn with_index(site: Site, omitted_as: Option<&str>) -> Site {
+    site.has("v1=a", 1).with("a", 1, |it| {
+        it.details.children = vec![digest("b")];
+        let omitted = omitted_as.map(|name| (digest("b").to_string(), [name.to_owned()].into()));
+        it.details.omitted.extend(omitted);
+    })
+}
+
+#[test]
+fn an_omitted_platform_is_a_difference_only_if_the_rule_selects_it() {
+    let alias = format!("sha256-{}=b", digest("b").hex());
+    let signature = format!("sha256-{}.sig=sbom", digest("b").hex());
+    let full = || {
+        with_index(site("east"), None)
+            .has("b", 1)
+            .has(&signature, 1)
+    };
+    let sparse = || with_index(site("west"), Some("linux/arm64"));
+    let only = |platform: &str| json!({ "platforms": [platform], "delete": true });
+    for direction in ["push", "pull"] {
+        let run = |keys, east, west| actions(direction, keys, east, west);
+        assert_eq!(
+            run(only("linux/amd64"), full().has(&alias, 1), sparse()),
+            [""; 0]
+        );
+        assert_eq!(run(only("linux/arm64"), full(), sparse()), ["Image v1"]);
+        assert_eq!(run(json!({}), full(), sparse()), ["Image v1"]);
+        // The target has lost the manifest.
+        let lost = with_index(site("west"), None);
+        assert_eq!(run(only("linux/amd64"), full(), lost), ["Image v1"]);
+    }
+}
+
+#[test]
+fn a_source_that_omits_a_platform_deletes_nothing() {
+    for direction in ["push", "pull"] {
+        let sparse = with_index(site("east"), Some("linux/arm64"));
+        let full = with_index(site("west"), None).has("b", 1);
+        let keys = json!({ "delete": true, "force": true });
+        assert_eq!(actions(direction, keys, sparse, full), [""; 0]);
+    }
+}
+
+#[test]
+fn a_wider_filter_visits_every_image_of_a_source_without_listings() {
+    let (mut east, mut west) = (site(""), with_index(site("west"), Some("linux/arm64")));
+    // These take the share of the tags that is visited anyway.
+    for tag in ["1=sbom", "2=sbom", "3=sbom", "v1=a"] {
+        east = east.with(tag, 1, |it| it.is_copy = None);
+        west.0
+            .entries
+            .insert(parse(tag).0, east.0.entries[&parse(tag).0].clone());
+    }
+    let tags = |keys| {
+        let copy = |it: &Site| Site(serde_json::from_value(json!(it.0)).unwrap());
+        let mut east = copy(&east);
+        east.0
+            .entries
+            .retain(|name, _| matches!(name, Reference::Tag(_)));
+        actions("pull", keys, east, copy(&west))
+    };
+    assert_eq!(tags(json!({ "platforms": ["linux/amd64"] })), ["Image 1"]);
+    assert_eq!(tags(json!({})), ["Image 1", "Image v1"]);
 }

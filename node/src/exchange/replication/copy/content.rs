@@ -84,9 +84,19 @@ impl ImageCopy<'_> {
                 .listed
                 .is_some_and(|it| it.agrees(&name, self.puller()) == Some(true));
             let (children, document) = match listed {
-                Some(entry) if agrees => (entry.details.children.clone(), None),
+                // Only the index itself names the platform of each child.
+                Some(Entry { details, .. })
+                    if agrees
+                        && (details.children.is_empty() || self.copier.platforms().is_empty()) =>
+                {
+                    (details.children.clone(), None)
+                }
                 _ => match self.document(digest).await? {
-                    Some(document) => (document.children().cloned().collect(), Some(document)),
+                    Some(mut document) => {
+                        let skipped = self.omit_platforms(&mut document).await?;
+                        let children = document.children().filter(|it| !skipped.contains(it));
+                        (children.cloned().collect(), Some(document))
+                    }
                     None => return Ok(None),
                 },
             };

@@ -38,6 +38,8 @@ const RULE: &[Field] = &[
         .hint("Names or patterns at the source, such as `shop/**`. `**` is all of them")
         .required(),
     Field::new("tags", "Tags", Input::List).hint("Such as `v*`. Leave it empty for every tag"),
+    Field::new("platforms", "Platforms", Input::List)
+        .hint("Such as `linux/amd64`. Leave it empty for every platform"),
     Field::new("targetprefix", "Prefix at the target", Input::Text)
         .hint("Such as `west`. Leave it empty to keep the names"),
 ];
