@@ -20,6 +20,7 @@ BUILT = {
     "cosign": GoTool("github.com/sigstore/cosign/v3", "v3.0.4", "cmd/cosign", (1, 26)),
     "containerd2": GoTool("github.com/containerd/containerd/v2", "v2.4.2", "cmd/containerd", (1, 26, 6)),
     "ctr2": GoTool("github.com/containerd/containerd/v2", "v2.4.2", "cmd/ctr", (1, 26, 6)),
+    "dockerd29": GoTool("github.com/moby/moby/v2", "v2.0.0-beta.23", "cmd/dockerd", (1, 26, 8)),
     "buildkitd": GoTool("github.com/moby/buildkit", "v0.35.1", "cmd/buildkitd", (1, 26, 8)),
     "buildctl": GoTool("github.com/moby/buildkit", "v0.35.1", "cmd/buildctl", (1, 26, 8)),
     "notation": GoTool("github.com/notaryproject/notation", "v1.3.2", "cmd/notation", (1, 26)),

@@ -157,6 +157,22 @@ class Mirror(unittest.TestCase):
         for registry in (target, self.roadstead(proxy={"remoteurl": f"http://{remote.address}", **LOGIN})):
             self.assertEqual(registry.check_whole("app", "latest"), (self.digest, 7))
 
+    def test_some_platforms_travel_from_and_to_distribution(self):
+        remote, (amd, arm) = self.distribution(), (it["digest"] for it in self.images)
+        self.push(remote)
+        target = self.replicating("pull", remote, manual=True, platforms=["linux/amd64"])
+        target.run("replication", "run")
+        target.run("replication", "run", "--check")
+        self.assertEqual(target.manifest("app", "latest").digest, self.digest)
+        self.assertEqual(target.check_whole("app", amd)[0], amd)
+        self.assertIsNone(target.manifest("app", arm))
+
+        source = self.replicating("push", remote, manual=True, platforms=["linux/amd64"])
+        self.push(source, "sparse:latest")
+        refused = source.run("replication", "run", status=1)
+        self.assertIn("accept sparse indexes", refused.stdout + refused.stderr)
+        self.assertIsNone(remote.manifest("sparse", "latest"))
+
     def replicate_signatures(self, remote):
         """Signs at one site, and verifies at the remote, at a site that pulls from it and at its cache."""
         source = self.replicating("push", remote, tags=["latest"], delete=True)
