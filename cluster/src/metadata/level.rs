@@ -85,5 +85,7 @@ pub const PROVIDER_CHECKS: u64 = 7;
 pub const SECRET_PATHS: u64 = 7;
 /// Two sites form a pair, revocations are recorded, and exports carry them.
 pub const SITE_PAIRS: u64 = 7;
+/// The copy of an index records the platforms that it omits.
+pub const SPARSE_INDEXES: u64 = 7;
 /// A cached manifest records why its upstream refuses it.
 pub const UPSTREAM_REFUSALS: u64 = 7;
