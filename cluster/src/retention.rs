@@ -1,20 +1,27 @@
 //! Plans retention for one repository. Previews and real runs use the same plan.
 
 mod copies;
+mod keeping;
 mod order;
+mod ranking;
 mod rules;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{HashMap, HashSet};
 
 use roadstead_proto::rpc::metadata::Removal;
 use roadstead_proto::rpc::policy::{ExpiredTag, Policy, RetentionRule};
-use roadstead_proto::wildcard;
+use roadstead_proto::selector::matches_any;
 
 pub use self::copies::{USER, caused, has_expired};
+use self::keeping::Conditions;
+pub use self::keeping::{Cause, Kept};
+use self::order::drop_newest;
 pub use self::order::push_time;
-use self::order::{dated_by_image, drop_newest, drop_newest_images};
-use self::rules::selects;
-pub use self::rules::{groups, keeps_tags, rule_for, rule_for_tag};
+pub use self::ranking::{Ranking, Rivals};
+use self::rules::Merged;
+pub use self::rules::{groups, keeps_tags, rule_for, rules_for_tag};
 use crate::image::graph::{Graph, Tagged};
 use crate::metadata::policy::Immutability;
 use crate::metadata::{Fault, View, activity, read};
@@ -47,6 +54,8 @@ pub struct Facts {
     pub used_elsewhere: HashSet<String>,
     /// Plans as if the protection of restored images had ended. Only for previews.
     pub ignores_restores: bool,
+    /// Fills [`Plan::kept`].
+    pub explains: bool,
 }
 
 /// The plan for one repository.
@@ -58,28 +67,29 @@ pub struct Plan {
     pub undated: Vec<String>,
     /// Whether a recent restore protects any image.
     pub has_restores: bool,
+    /// The tags that stay, oldest first, if the repository has a rule for tags.
+    pub kept: Vec<Kept>,
 }
 
 fn is_pinned(rule: &RetentionRule, immutability: &Immutability, tag: &str) -> bool {
-    immutability.covers(tag) || rule.keep_tags.iter().any(|it| wildcard::matches(it, tag))
+    immutability.covers(tag) || matches_any(&rule.keep_tags, tag)
 }
 
 /// Gives tags of unknown push time their creation time. Returns [`Plan::undated`].
 fn date_by_creation(
     tags: &mut [Tagged],
     graph: &Graph,
-    groups: &[RetentionRule],
+    groups: &[Merged<'_>],
     facts: &Facts,
 ) -> Vec<String> {
     let mut undated = Vec::new();
     for tag in tags.iter_mut().filter(|tag| tag.push_time.is_none()) {
         let digest = graph.digest(tag);
         tag.push_time = facts.created_unix_ms.get(digest).copied();
-        if tag.push_time.is_none()
-            && groups
-                .iter()
-                .any(|rule| rule.keep_last > 0 && selects(rule, &tag.name))
-        {
+        let needs_time = |Merged { rule, .. }: &Merged<'_>| {
+            rule.keep_last > 0 && !rule.orders_by_version && rule.selector().selects(&tag.name)
+        };
+        if tag.push_time.is_none() && groups.iter().any(needs_time) {
             undated.push(digest.to_owned());
         }
     }
@@ -112,8 +122,12 @@ pub fn plan_with(
     ) else {
         return Ok(Plan::default());
     };
-    let groups = groups(policy, repository);
-    if rule.untagged_ms == 0 && groups.iter().all(|it| row.tags <= u64::from(it.keep_last)) {
+    let groups = rules::merged(policy, repository);
+    let explains = facts.explains && !groups.is_empty();
+    let keeps_all = |Merged { rule, .. }: &Merged<'_>| {
+        row.tags <= u64::from(rule.keep_last) && rule.keep_groups == 0
+    };
+    if rule.untagged_ms == 0 && !explains && groups.iter().all(keeps_all) {
         return Ok(Plan::default());
     }
 
@@ -128,78 +142,40 @@ pub fn plan_with(
     let grace_ms = read::settings(view)?.unwrap_or_default().grace_ms;
     let recorded_since = activity::recorded_since_ms(view)?;
     let resolution_ms = activity::pull_resolution_ms(policy);
-    let age = |at_ms: u64| now.cluster_ms.saturating_sub(at_ms);
-    let is_kept = |rule: &RetentionRule, tag: &Tagged| {
-        let wall_age = now.unix_ms.saturating_sub(tag.updated_at_unix_ms);
-        if is_pinned(rule, &immutability, &tag.name)
-            || facts.used_elsewhere.contains(&tag.name)
-            || tag.arrived_at_ms.map_or(wall_age, age) < rule.keep_pushed_within_ms
-            || graph.is_protected(tag)
-            || rule.keeps_aliases && graph.is_listed(tag)
-        {
-            return true;
-        }
-        // A client that pushed a manifest by digest may be about to push its index.
-        let repush_window = rule.keep_pushed_within_ms.max(grace_ms);
-        let pull_window = match rule.keep_pulled_within_ms {
-            0 => 0,
-            window => window.saturating_add(resolution_ms),
-        };
-        let used = graph.image_activity(tag);
-        used.repushed_at_ms > 0 && age(used.repushed_at_ms) < repush_window
-            || age(used.pulled_at_ms.max(recorded_since)) < pull_window
+    let conditions = Conditions {
+        graph: &graph,
+        immutability: &immutability,
+        facts,
+        now,
+        grace_ms,
+        recorded_since_ms: recorded_since,
+        resolution_ms,
     };
-
-    let unkept = |group: &RetentionRule, tags: &[Tagged]| {
-        let mut selected =
-            Vec::from_iter(tags.iter().filter(|tag| selects(group, &tag.name)).cloned());
-        if group.counts_images {
-            // An attachment is part of its image, and takes no slot of its own.
-            selected.retain(|tag| !graph.is_referrer(tag));
-            drop_newest_images(&mut selected, group.keep_last as usize, &graph);
-        } else {
-            drop_newest(&mut selected, group.keep_last as usize);
-        }
-        let unkept = selected.into_iter().filter(|tag| !is_kept(group, tag));
-        HashSet::<String>::from_iter(unkept.map(|tag| tag.name))
-    };
-    // A tag expires if it does so under every rule that selects it.
-    let mut votes = HashMap::<String, usize>::new();
-    for group in &groups {
-        let mut names = unkept(group, &tags);
-        if group.keeps_aliases {
-            let by_image = unkept(group, &dated_by_image(&tags, &graph));
-            names.retain(|name| by_image.contains(name));
-        }
-        for name in names {
-            *votes.entry(name).or_default() += 1;
-        }
-    }
+    let verdicts = Vec::from_iter(groups.iter().map(|it| conditions.judge(it, &tags)));
     drop_newest(&mut tags, 0);
-    let selecting =
-        |tag: &Tagged| Vec::from_iter(groups.iter().filter(|it| selects(it, &tag.name)));
-    let (mut tags, staying): (Vec<_>, Vec<_>) = tags
-        .into_iter()
-        .partition(|tag| votes.get(&tag.name) == Some(&selecting(tag).len()));
-    let staying = HashSet::<&str>::from_iter(staying.iter().map(|tag| graph.digest(tag)));
-    tags.retain(|tag| {
-        !staying.contains(graph.digest(tag)) || !selecting(tag).iter().any(|it| it.keeps_aliases)
-    });
-    graph.keep_signed_indexes(&mut tags);
+    let mut expiring = keeping::expired(&verdicts, &tags, &graph);
+    let explained = tags.iter().filter(|_| explains);
+    let mut kept = Vec::from_iter(explained.map(|tag| conditions.explain(&verdicts, tag)));
+    graph.keep_signed_indexes(&mut expiring);
+    let names = HashSet::<&str>::from_iter(expiring.iter().map(|tag| tag.name.as_str()));
+    kept.retain(|it| !names.contains(it.tag.as_str()));
 
-    let expired = tags.iter().map(|tag| graph.remove(view, repository, tag));
+    let expired = expiring
+        .iter()
+        .map(|tag| graph.remove(view, repository, tag));
     let mut expired: Vec<_> = expired.collect::<Result<_, _>>()?;
     // As with `gc.untagged`, a client that has seen a manifest can use it for one grace period.
     let untagged_ms = rule
         .untagged_ms
         .max(grace_ms.saturating_mul(2))
         .saturating_add(resolution_ms);
-    if rule.untagged_ms > 0 && age(recorded_since) >= untagged_ms {
+    if rule.untagged_ms > 0 && now.cluster_ms.saturating_sub(recorded_since) >= untagged_ms {
         expired.extend(graph.remove_untagged(view, repository, now.cluster_ms - untagged_ms)?);
     }
     Ok(Plan {
         expired,
         undated,
         has_restores: graph.has_restores(),
+        kept,
     })
 }

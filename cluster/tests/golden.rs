@@ -19,6 +19,7 @@ mod resources;
 mod responses;
 mod rows;
 mod scans;
+mod selectors;
 mod store_move;
 mod trash;
 mod webhooks;

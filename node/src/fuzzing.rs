@@ -65,6 +65,7 @@ parsers! {
     fuzz_reports: vulnerabilities::fuzzing::REPORTS,
     fuzz_names: proto::NAMES,
     fuzz_patterns: proto::PATTERNS,
+    fuzz_selectors: proto::SELECTORS,
     fuzz_upload_ranges: proto::UPLOAD_RANGES,
     fuzz_blob_ranges: http::fuzzing::BLOB_RANGES,
     fuzz_paths: http::fuzzing::PATHS,

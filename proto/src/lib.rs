@@ -13,6 +13,7 @@ pub mod limits;
 pub mod media_type;
 pub mod name;
 pub mod reference;
+pub mod selector;
 pub mod wildcard;
 
 pub mod descriptor;

@@ -1,5 +1,7 @@
 //! Limits on names, tags, digests, media types and manifests, with the reason for each.
 
+use std::num::NonZeroUsize;
+
 /// Maximum length of a digest in bytes: `sha512:` and 128 hexadecimal digits.
 pub(crate) const DIGEST_BYTES_MAX: usize = 7 + 128;
 
@@ -28,3 +30,15 @@ pub(crate) const VALUES_MAX: usize = 15 * DESCRIPTORS_MAX;
 /// Maximum number of characters of invalid input that an error quotes, so that errors and logs stay
 /// bounded.
 pub(crate) const QUOTED_MAX: usize = 80;
+
+/// Maximum length of a tag pattern that is a regular expression.
+pub(crate) const EXPRESSION_BYTES_MAX: usize = 256;
+
+/// Maximum size of such an expression when it is compiled, which bounds the time of a match.
+pub(crate) const EXPRESSION_PROGRAM_BYTES_MAX: usize = 32 << 10;
+
+/// Compiled expressions that a process keeps.
+pub(crate) const EXPRESSIONS_CACHED: NonZeroUsize = NonZeroUsize::new(1_024).unwrap();
+
+/// Maximum length of a range of versions.
+pub(crate) const RANGE_BYTES_MAX: usize = 256;

@@ -1,7 +1,6 @@
 //! Pattern matching for policies, access rules and replication rules.
 //!
-//! The state machine matches patterns on every push, so it cannot compile them, and the results
-//! must not change with a library's version.
+//! The state machine matches thousands of globs on a push, so they are not compiled.
 
 /// Returns whether a pattern with `*` and `?` matches a whole tag or path component.
 pub fn matches(pattern: &str, text: &str) -> bool {

@@ -323,10 +323,10 @@ class Settings(PlanTest):
         self.apply("access", "rules")
 
         immutable = ["web:v1", "sdk/go/client:v2.0", "base:12", "api:stable", "web:stable", "odd:y"]
-        for name in [*immutable, "web:vx", "api:v1", "team/web:v1", "base:latest", "base:dev-1"]:
+        for name in [*immutable, "web:vx", "api:v1", "team/web:v1", "base:latest", "base:dev-1", "odd:x", "odd:yy"]:
             self.assertEqual(self.push(f"shop/{name}"), 201)
             self.assertEqual(self.push(f"shop/{name}", artifacts.image("other")) != 201, name in immutable, name)
-        self.assertEqual(len(self.noted("selector without an equivalent").splitlines()), 2)
+        self.assertEqual(len(self.noted("selector without an equivalent").splitlines()), 1)
 
         def rule(project):
             found = self.get("projects")[project].get("policy", {}).get("vulnerabilities", [{}])[0]
@@ -352,7 +352,8 @@ class Settings(PlanTest):
             "excluded": ([retain("latestPushedK", 1, "!team/**", "pr-*")], {"app:pr-1"}),
             "pulled": ([newest, retain("latestPulledN", 1, "team/**")], {"app:v1", "app:pr-1", "app:pr-2"}),
             "but-pr": ([retain("always", tags="!pr-*"), retain("latestPushedK", 1, tags="pr-*")], {"app:pr-1", "team/app:pr-1"}),
-            "but-v": ([newest, retain("latestPushedK", 2, tags="!v*")], set()),
+            "but-v": ([newest, retain("latestPushedK", 2, tags="!v*")], {"app:v1", "team/app:v1"}),
+            "class": ([retain("latestPushedK", 1, tags="[^v]r-*")], {"app:pr-1", "team/app:pr-1"}),
             "odd": ([newest, retain("always", repositories="[^a]*")], set()),
             "recent": ([newest, retain("nDaysSinceLastPush", 1, "app"), retain("nDaysSinceLastPull", 1, "team/*")], set()),
             "disabled": ([retain("latestPushedK", 3), retain("latestPushedK", 1, disabled=True)], {"app:v1", "team/app:v1"}),

@@ -6,10 +6,12 @@ retention run leaves more than one. checks.py narrows the set to what it observe
 
 import copy
 import math
+import re
 import time
 from collections import defaultdict
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
+from typing import Any
 
 from images import Catalog, signed_by
 
@@ -18,11 +20,18 @@ DOUBT_LASTS = 20
 
 
 def matches(name, patterns):
-    return any(fnmatchcase(name, pattern) for pattern in patterns)
+    return any(re.fullmatch(it[1:-1], name) if it.startswith("/") else fnmatchcase(name, it) for it in patterns)
+
+
+def version_of(tag: str) -> tuple[int, ...]:
+    """Returns the numbers of a tag's version, or none."""
+    return tuple(map(int, tag.lstrip("v").split("."))) if re.fullmatch(r"v?\d+(\.\d+){0,2}", tag) else ()
 
 
 def selects(rule, tag):
-    return matches(tag, rule.get("tags", ["*"]))
+    # The operations write only ranges of the form `>=MAJOR`.
+    is_in_range = "versions" not in rule or version_of(tag) >= (int(rule["versions"].removeprefix(">=")),)
+    return matches(tag, rule.get("tags", ["*"])) and not matches(tag, rule.get("except", [])) and is_in_range
 
 
 @dataclass(eq=False)
@@ -132,7 +141,7 @@ class Book:
         ]
 
     def is_immutable(self, repository, tag):
-        return any(matches(tag, rule["tags"]) for rule in self.rules("immutability", repository))
+        return any(selects(rule, tag) for rule in self.rules("immutability", repository))
 
     def is_frozen(self, repository, tag):
         """Whether the tag certainly exists and cannot change."""
@@ -155,9 +164,20 @@ class Book:
             for rule in rules
         )
 
+    @staticmethod
+    def _higher(ours: tuple[int, ...], versions: list[tuple[int, ...]], keep: dict[str, Any]) -> int:
+        """The most versions that can precede one under `order: version`, with `per: major` or without `per`."""
+        higher = {it for it in versions if len(it) == len(ours) and it > ours}
+        if "per" not in keep:
+            return len(higher)
+        is_displaced = len({it[0] for it in higher if it[0] != ours[0]}) >= keep["groups"]
+        return keep["last"] if is_displaced else sum(it[0] == ours[0] for it in higher)
+
     def _newer(self, repository, tag, rule):
         """The most tags, or images, that can precede a tag in a rule's count."""
         state = self.repositories[repository]
+        if rule["keep"].get("order") == "version":
+            return self._higher(version_of(tag), [version_of(it) for it in state.named() if selects(rule, it)], rule["keep"])
         others = [state.permitted(it) for it in state.named() if it != tag and selects(rule, it)]
 
         def count(ours):

@@ -24,6 +24,7 @@ mod retention;
 mod revocations;
 pub(crate) mod scenario;
 mod scripted;
+mod selectors;
 mod signature_lists;
 mod transfers;
 mod trash;

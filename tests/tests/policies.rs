@@ -7,6 +7,7 @@ mod in_use;
 mod in_use_trash;
 mod older_content;
 mod quotas;
+pub(crate) mod ranking;
 mod removed_content;
 mod retention;
 pub(crate) mod scenario;

@@ -32,6 +32,15 @@ impl Metadata {
         outcome::expect(self.propose(action).await?)
     }
 
+    /// Checks that the cluster's feature level allows a command, as a dry run must.
+    ///
+    /// # Errors
+    /// As [`Self::require_feature_level`].
+    pub async fn require_level_of(&self, action: &Action) -> Result<(), Error> {
+        self.require_feature_level(command_level::required_by(action))
+            .await
+    }
+
     /// Proposes a command and waits until it is applied. A refusal is returned as a response.
     ///
     /// The command takes effect at most once, despite retries and leader changes.
@@ -49,8 +58,7 @@ impl Metadata {
         if is_acknowledged(&action) {
             self.check_owner()?;
         }
-        self.require_feature_level(command_level::required_by(&action))
-            .await?;
+        self.require_level_of(&action).await?;
         // However many long operations a node runs, other commands wait for one of their steps. A
         // step that has waited too long goes ahead, so that a slow disk does not fail it.
         let mut turn = None;

@@ -33,6 +33,21 @@ pub(crate) struct Tagged {
     manifest: Id,
 }
 
+#[cfg(test)]
+impl Tagged {
+    /// Returns a copied tag of a new manifest.
+    pub(crate) fn sample(graph: &mut Graph, name: &str, push_time: Option<u64>) -> Self {
+        Self {
+            name: name.to_owned(),
+            arrived_at_ms: None,
+            updated_at_unix_ms: 0,
+            push_time,
+            is_local: false,
+            manifest: graph.id(name),
+        }
+    }
+}
+
 /// A manifest or blob.
 #[derive(Default)]
 struct Node {

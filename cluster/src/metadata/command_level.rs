@@ -2,8 +2,9 @@
 
 use roadstead_proto::rpc::metadata::change_account::Change;
 use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::resources::{self, resource::Spec};
 
-use super::level;
+use super::{level, policy};
 
 /// Returns the feature level that introduced a command, if it is above [`level::FLOOR`].
 ///
@@ -16,7 +17,18 @@ pub(crate) fn required_by(action: &Action) -> u64 {
             _ => level::BASE,
         },
         Action::AdvanceCursor(it) if it.forwarding.is_some() => level::DELETED_ROWS,
+        Action::SetPolicy(it) if policy::uses_selectors(it) => level::TAG_SELECTORS,
+        Action::ChangeResources(it) if it.changes.iter().any(uses_selectors) => {
+            level::TAG_SELECTORS
+        }
         Action::RecordRefusal(_) => level::UPSTREAM_REFUSALS,
         _ => level::BASE,
+    }
+}
+
+fn uses_selectors(change: &resources::Change) -> bool {
+    match change.resource.as_ref().and_then(|it| it.spec.as_ref()) {
+        Some(Spec::Project(project)) => project.policy.iter().any(policy::uses_selectors),
+        _ => false,
     }
 }

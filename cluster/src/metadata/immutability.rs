@@ -30,10 +30,8 @@ impl Immutability {
 
     /// Returns whether a tag with this name is immutable.
     pub fn covers(&self, tag: &str) -> bool {
-        let any = |patterns: &[String]| patterns.iter().any(|it| wildcard::matches(it, tag));
-        self.0
-            .iter()
-            .any(|rule| any(&rule.tags) && !any(&rule.except))
+        let mut rules = self.0.iter().filter(|rule| !rule.tags.is_empty());
+        rules.any(|rule| rule.selector().selects(tag))
     }
 }
 

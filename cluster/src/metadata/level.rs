@@ -83,5 +83,7 @@ pub const END_OF_LIFE_GRACE: u64 = 7;
 pub const PROVIDER_CHECKS: u64 = 7;
 /// The path of every webhook's URL can be encrypted, not only that of a chat.
 pub const SECRET_PATHS: u64 = 7;
+/// Rules select tags by expression and version, and retention ranks them by version and in groups.
+pub const TAG_SELECTORS: u64 = 7;
 /// A cached manifest records why its upstream refuses it.
 pub const UPSTREAM_REFUSALS: u64 = 7;

@@ -1,12 +1,10 @@
 //! Keeps replication from bringing back the tags that retention removed.
 
-use std::collections::HashSet;
-
 use roadstead_proto::rpc::policy::RetentionRule;
 use roadstead_proto::rpc::state::Event;
 use roadstead_proto::rpc::state::event::Kind;
 
-use super::{groups, is_pinned, push_time, selects};
+use super::{Ranking, groups, is_pinned, push_time};
 use crate::metadata::limits::ROWS_PER_SCAN;
 use crate::metadata::retention::attached_to;
 use crate::metadata::view::ViewExt;
@@ -47,7 +45,7 @@ pub fn has_expired(
     let mut document = global.policy.unwrap_or_default();
     projects.add_to(&mut document);
     let mut rules = groups(&document, repository);
-    rules.retain(|rule| selects(rule, tag));
+    rules.retain(|rule| rule.selector().selects(tag));
     let immutability = policy::immutability(view, repository)?;
     for rule in &rules {
         if is_pinned(rule, &immutability, tag)
@@ -89,31 +87,33 @@ fn has_free_slot(
     removed: &Event,
     pushed_unix_ms: Option<u64>,
 ) -> Result<bool, Fault> {
-    let (repository, mut newer) = (removed.repository.as_str(), HashSet::new());
-    let mut fills_last_slot = |tag: &str, digest: &str| {
-        if attached_to(tag).is_none() && selects(rule, tag) {
-            if !rule.counts_images {
-                newer.insert(tag.to_owned());
-            } else if digest != removed.previous_digest {
-                newer.insert(digest.to_owned());
-            }
-        }
-        newer.len() >= rule.keep_last as usize
-    };
     if rule.keep_last == 0 {
         return Ok(false);
     }
+    let repository = removed.repository.as_str();
+    let rivals = Ranking::of(rule).rivals(&removed.tag, pushed_unix_ms.unwrap_or(0));
+    let Some(mut rivals) = rivals else {
+        return Ok(true);
+    };
+    let is_rival = |tag: &str, digest: &str| {
+        attached_to(tag).is_none() && !(rule.counts_images && digest == removed.previous_digest)
+    };
     let (tags, mut from) = (keys::tags(repository), Vec::new());
     loop {
         let page = view.rows(&tags, &from, ROWS_PER_SCAN)?;
         let Some((last, _)) = page.last() else { break };
         from = keys::after(last);
         for (key, row) in &page {
-            let is_newer = pushed_unix_ms.is_none() || push_time(row) > pushed_unix_ms;
-            if is_newer && fills_last_slot(&keys::last_part(key), &row.digest) {
+            let tag = keys::last_part(key);
+            // Every tag is newer than a removed one of unknown push time.
+            let time = push_time(row).unwrap_or(u64::from(pushed_unix_ms.is_none()));
+            if is_rival(&tag, &row.digest) && rivals.add(&tag, &row.digest, time) {
                 return Ok(false);
             }
         }
+    }
+    if !rivals.leave_a_slot() {
+        return Ok(false);
     }
     // Later tags usually have later names, so the first search ends soon.
     let changes = keys::repository_tag_changes(repository);
@@ -130,8 +130,9 @@ fn has_free_slot(
                 .filter(|it| keys::tag_change_sequence(it) > removed.sequence)
             {
                 let tag = keys::changed_tag(key);
-                if removal(view, repository, &tag)?
-                    .is_some_and(|it| fills_last_slot(&tag, &it.previous_digest))
+                if let Some(later) = removal(view, repository, &tag)?
+                    && is_rival(&tag, &later.previous_digest)
+                    && rivals.add(&tag, &later.previous_digest, u64::MAX)
                 {
                     return Ok(false);
                 }

@@ -362,6 +362,7 @@ fn policy_actions() -> Vec<Action> {
         repositories: vec![text("a/*")],
         tags: vec![text("v*")],
         except: vec![text("v0")],
+        ..Default::default()
     });
     policy.retention.push(RetentionRule {
         repositories: vec![text("b")],

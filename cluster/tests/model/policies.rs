@@ -38,6 +38,7 @@ fn document(bits: u8, size: u8) -> Policy {
         repositories: vec!["a/**".into()],
         tags: vec!["v*".into()],
         except: vec!["v2".into()],
+        ..ImmutabilityRule::default()
     }));
     for (bit, prefix) in [(1, "a"), (2, "a/x")] {
         policy.quotas.extend(has(bit).then(|| Quota {

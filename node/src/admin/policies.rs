@@ -1,6 +1,7 @@
 //! The gRPC service for the policy document, usage and retention.
 
 use roadstead_proto::RepositoryGlob;
+use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::policy::{
     ApplyPolicyRequest, ApplyPolicyResponse, DeniedImage, ExpiredTags, GetPolicyRequest,
     ListDeniedImagesRequest, ListExpiredTagsRequest, ListUsageRequest, RetentionTotals,
@@ -54,6 +55,9 @@ impl policies_server::Policies for Service {
                 file.display()
             )));
         }
+        let action = Action::SetPolicy(document.clone());
+        let allowed = self.tools.metadata.require_level_of(&action).await;
+        allowed.map_err(status::of_metadata)?;
         let _turn = self.policies.turn.lock().await;
         let stored = self.current().await?;
         let exceeded = self
@@ -145,6 +149,7 @@ impl policies_server::Policies for Service {
             repository,
             policy,
             mut projects,
+            lists_kept,
         } = request.into_inner();
         let filter = (!repository.is_empty()).then(|| repository.parse::<RepositoryGlob>());
         let filter = filter
@@ -183,6 +188,7 @@ impl policies_server::Policies for Service {
             }
         };
         pass.replacements.extend(projects);
+        pass.lists_kept = lists_kept;
         Ok(Response::new(events(&self.stopped, |client| async move {
             if let Err(error) = preview(pass, &client).await {
                 let _ = client.send(Err(status::of(&error))).await;

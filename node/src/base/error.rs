@@ -185,6 +185,7 @@ impl RegistryError {
     pub(crate) fn metadata(error: roadstead_cluster::Error) -> Self {
         match error {
             roadstead_cluster::Error::TooLarge { .. } => Self::ManifestTooComplex,
+            roadstead_cluster::Error::FeatureLevel { .. } => Self::denied(error.to_string()),
             roadstead_cluster::Error::Fault(_) => Self::Internal(error.into()),
             roadstead_cluster::Error::Unarchived {
                 full: Some(Full::MetadataDisk),

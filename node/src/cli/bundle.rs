@@ -9,6 +9,7 @@ use indicatif::ProgressBar;
 use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::admin::ListImagesInUseRequest;
 use roadstead_proto::rpc::admin::in_use_client::InUseClient;
+use roadstead_proto::selector::{SyntaxError, check_pattern, check_range};
 use serde_json::json;
 
 use super::limits::IN_USE_RESPONSE_BYTES_MAX;
@@ -56,9 +57,15 @@ enum Command {
 
 #[derive(Debug, Args)]
 struct Create {
-    /// REPOSITORY, REPOSITORY:TAG or REPOSITORY@DIGEST. Repositories and tags may be patterns.
+    /// REPOSITORY, REPOSITORY:TAG or REPOSITORY@DIGEST. Repositories and tags may be patterns, as in 'shop/**:v*' or 'nginx:/^1\.\d+$/'.
     #[arg(value_name = "IMAGES", required_unless_present_any = ["from_file", "in_use"])]
     selectors: Vec<Selector>,
+    /// Leave these tags out of what a pattern selects. Can be repeated.
+    #[arg(long, value_name = "PATTERN", value_parser = tag_pattern)]
+    except: Vec<String>,
+    /// Let patterns select only tags with a version in this range, such as '>=1.20 <2'.
+    #[arg(long, value_name = "RANGE", value_parser = range)]
+    versions: Option<String>,
     /// Also select the images in a file, one per line, or - for standard input.
     #[arg(long, value_name = "FILE")]
     from_file: Option<PathBuf>,
@@ -122,6 +129,14 @@ fn part_size(text: &str) -> Result<u64, String> {
     let least = format::size(PART_BYTES_MIN);
     (parse_size(text).filter(|it| *it >= PART_BYTES_MIN))
         .ok_or_else(|| format!("expected a size of at least {least}, such as 4GiB"))
+}
+
+fn tag_pattern(text: &str) -> Result<String, SyntaxError> {
+    check_pattern(text).map(|()| text.to_owned())
+}
+
+fn range(text: &str) -> Result<String, SyntaxError> {
+    check_range(text).map(|()| text.to_owned())
 }
 
 fn prefix(text: &str) -> Result<RepositoryName, String> {
@@ -215,6 +230,9 @@ impl Arguments {
         };
         if let Some(path) = &create.from_file {
             creation.selectors.extend(Selector::load(path)?);
+        }
+        for selector in &mut creation.selectors {
+            selector.narrow(&create.except, create.versions.as_deref());
         }
         for path in &create.without {
             creation.known.add_file(path)?;

@@ -8,6 +8,7 @@ pub(super) mod kinds;
 mod listing;
 pub(super) mod members;
 mod only_retention;
+pub(super) mod policies;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -96,6 +97,8 @@ pub(super) async fn apply(arguments: Apply) -> Result<(), CliError> {
     check(&request, policy.is_some())?;
     let node = Node::connect(&arguments.options).await?;
     Box::pin(only_retention::complete(&node, &mut request.documents)).await?;
+    let projects = policies::of_projects(&request.documents);
+    Box::pin(policy::require_support(&node, projects.values())).await?;
     let send = async |dry_run| {
         let applied = node
             .resources()

@@ -4,15 +4,17 @@ use std::fmt;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use roadstead_cluster::resources::is_within;
 use roadstead_proto::rpc::policy::policies_client::PoliciesClient;
 use roadstead_proto::rpc::policy::{
-    ExpiredTags, ListExpiredTagsRequest, RetentionTotals, RunRetentionRequest,
+    ExpiredTags, KeptTag, ListExpiredTagsRequest, RetentionTotals, RunRetentionRequest,
 };
 use serde::Serialize;
 use serde_json::json;
 
 use super::format::{count, size, time};
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print, print_either, print_json};
+use super::resources::policies::Policies;
 use super::table::{Table, left, right};
 
 #[derive(Debug, Args)]
@@ -26,12 +28,12 @@ pub(super) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// List the tags that retention would remove now, with the reason and size.
+    /// List the tags that retention would remove now and those that it keeps, each with the reason.
     Preview {
         /// Only this project, or repositories that match this name or pattern.
         #[arg(long, value_name = "PATTERN")]
         repository: Option<String>,
-        /// Evaluate this document instead of the cluster's policy.
+        /// Evaluate this policy document, or the projects in this file, instead of the stored rules.
         #[arg(long, value_name = "FILE")]
         policy: Option<PathBuf>,
     },
@@ -91,21 +93,24 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
     let Command::Preview { repository, policy } = command else {
         return remove(&options).await;
     };
-    let request = ListExpiredTagsRequest {
-        repository: repository.unwrap_or_default(),
-        policy: policy.as_deref().map(super::policy::load).transpose()?,
-        ..ListExpiredTagsRequest::default()
-    };
+    let file = policy.as_deref().map(Policies::load).transpose()?;
     let node = Node::connect(&options).await?;
+    let requests = Box::pin(requests(&node, repository, file.unwrap_or_default())).await?;
+    let mut totals = Totals::default();
     if options.output == Output::Table {
-        return print(
-            &visit_expired(&node, request, print_table)
-                .await?
-                .to_string(),
-        );
+        for request in requests {
+            totals.visit(&node, request, print_table).await?;
+        }
+        return print(&totals.to_string());
     }
-    let mut tags = Vec::new();
-    let collect = |expired: ExpiredTags| {
+    let (mut tags, mut kept) = (Vec::new(), Vec::new());
+    let mut collect = |expired: ExpiredTags| {
+        for KeptTag { tag, rule, reason } in expired.kept {
+            let (repository, rule) = (&expired.repository, Some(rule).filter(|it| !it.is_empty()));
+            kept.push(
+                json!({ "repository": repository, "tag": tag, "rule": rule, "reason": reason }),
+            );
+        }
         for tag in expired.tags {
             tags.push(json!({
                 "repository": expired.repository,
@@ -121,44 +126,95 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
         }
         Ok(())
     };
-    let totals = visit_expired(&node, request, collect).await?;
+    for request in requests {
+        totals.visit(&node, request, &mut collect).await?;
+    }
     let mut document = json!({ "total": totals });
     document["tags"] = tags.into();
+    document["kept"] = kept.into();
     print_json(&document)
+}
+
+/// Returns the requests of a preview. A file that has only projects limits it to those.
+async fn requests(
+    node: &Node,
+    repository: Option<String>,
+    mut file: Policies,
+) -> Result<Vec<ListExpiredTagsRequest>, CliError> {
+    let projects = file.projects(node).await?;
+    super::policy::require_support(node, file.global.iter().chain(projects.values())).await?;
+    let is_outermost =
+        |name: &&String| !projects.keys().any(|it| it != *name && is_within(name, it));
+    let scopes = if repository.is_none() && file.global.is_none() && !projects.is_empty() {
+        projects.keys().filter(is_outermost).cloned().collect()
+    } else {
+        vec![repository.unwrap_or_default()]
+    };
+    let request = |repository| ListExpiredTagsRequest {
+        repository,
+        policy: file.global.clone(),
+        projects: projects.clone(),
+        lists_kept: true,
+    };
+    Ok(scopes.into_iter().map(request).collect())
 }
 
 impl Totals {
     pub(super) fn removes_something(&self) -> bool {
         self.tags + self.manifests + self.postponed + self.waiting > 0
     }
+
+    /// Requests a preview, adds it up, and passes each part of it to `visit`.
+    async fn visit(
+        &mut self,
+        node: &Node,
+        request: ListExpiredTagsRequest,
+        mut visit: impl FnMut(ExpiredTags) -> Result<(), CliError>,
+    ) -> Result<(), CliError> {
+        let failed = |status| node.failed(&status);
+        let mut client = PoliciesClient::new(node.channel.clone());
+        let response = client.list_expired_tags(request).await;
+        let mut stream = response.map_err(failed)?.into_inner();
+        while let Some(expired) = stream.message().await.map_err(failed)? {
+            for tag in &expired.tags {
+                self.tags += u64::from(!tag.tag.is_empty()) + tag.attached_tags.len() as u64;
+                self.manifests += tag.manifests;
+                self.bytes += tag.size;
+            }
+            self.undated_tags += expired.undated_tags;
+            self.postponed += expired.postponed;
+            self.waiting += expired.waiting;
+            visit(expired)?;
+        }
+        Ok(())
+    }
 }
 
-/// Requests a preview and passes each part of it to `visit`.
-pub(super) async fn visit_expired(
+/// Requests a preview, and returns only its sums.
+pub(super) async fn totals(
     node: &Node,
     request: ListExpiredTagsRequest,
-    mut visit: impl FnMut(ExpiredTags) -> Result<(), CliError>,
 ) -> Result<Totals, CliError> {
-    let failed = |status| node.failed(&status);
-    let mut client = PoliciesClient::new(node.channel.clone());
-    let mut stream = client
-        .list_expired_tags(request)
-        .await
-        .map_err(failed)?
-        .into_inner();
     let mut totals = Totals::default();
-    while let Some(expired) = stream.message().await.map_err(failed)? {
-        for tag in &expired.tags {
-            totals.tags += u64::from(!tag.tag.is_empty()) + tag.attached_tags.len() as u64;
-            totals.manifests += tag.manifests;
-            totals.bytes += tag.size;
-        }
-        totals.undated_tags += expired.undated_tags;
-        totals.postponed += expired.postponed;
-        totals.waiting += expired.waiting;
-        visit(expired)?;
-    }
+    totals.visit(node, request, |_| Ok(())).await?;
     Ok(totals)
+}
+
+fn print_kept(repository: &str, kept: Vec<KeptTag>) -> Result<(), CliError> {
+    let mut table = Table::new(&[left("TAG"), left("RULE"), left("REASON")]);
+    for KeptTag { tag, rule, reason } in kept {
+        table.row([
+            tag,
+            if rule.is_empty() {
+                "-".to_owned()
+            } else {
+                rule
+            },
+            reason,
+        ]);
+    }
+    let rows = table.to_string().replace('\n', "\n  ");
+    print(&format!("{repository}: kept\n  {rows}"))
 }
 
 fn print_table(expired: ExpiredTags) -> Result<(), CliError> {
@@ -186,7 +242,9 @@ fn print_table(expired: ExpiredTags) -> Result<(), CliError> {
             expired.awaited_source
         ))?;
     }
-    if expired.tags.is_empty() {
+    if !expired.kept.is_empty() {
+        return print_kept(&expired.repository, expired.kept);
+    } else if expired.tags.is_empty() {
         return Ok(());
     }
     let mut table = Table::new(&[

@@ -77,5 +77,8 @@ pub(crate) const POLICY_RULES_MAX: usize = 1_000;
 /// against them.
 pub(crate) const POLICY_PATTERNS_MAX: usize = 2_000;
 
+/// Maximum number of those patterns that are regular expressions.
+pub(crate) const POLICY_EXPRESSIONS_MAX: usize = 100;
+
 /// Longest value of a setting that `cluster status` shows, in bytes. Longer ones are only compared.
 pub(crate) const SETTING_SHOWN_BYTES_MAX: usize = 80;

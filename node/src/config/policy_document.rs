@@ -1,6 +1,7 @@
 //! Reads the policy document from YAML. The cluster stores it as a protobuf message.
 
 mod gate;
+pub(crate) mod reasons;
 mod render;
 pub(crate) mod signatures;
 mod validate;
@@ -10,16 +11,14 @@ use std::time::Duration;
 
 use roadstead_cluster::milliseconds;
 use roadstead_proto::rpc::policy::{
-    BlockRule, ImmutabilityRule, MinimumAgeRule, Policy, Quota, RetentionRule, SignatureRule,
+    BlockRule, ImmutabilityRule, MinimumAgeRule, Per, Policy, Quota, RetentionRule, SignatureRule,
     VulnerabilityRule,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::gate::{exception, exceptions, push_exception, show_expiry};
-pub(crate) use self::render::{
-    block, prune, retention_reason, separate_exceptions, to_json, to_yaml, untagged_reason,
-};
+pub(crate) use self::render::{block, prune, separate_exceptions, to_json, to_yaml};
 pub(super) use self::validate::{account, check};
 pub(crate) use self::validate::{prefix as validate_prefix, validate};
 use super::ConfigError;
@@ -57,11 +56,14 @@ pub(crate) struct Immutability {
     /// Repository patterns.
     #[schemars(extend("need" = "required"))]
     repositories: Vec<String>,
-    /// Patterns of immutable tags.
+    /// Patterns of immutable tags: globs, or regular expressions such as `/^v\d+$/`.
     #[schemars(extend("need" = "required"))]
     tags: Vec<String>,
     /// Patterns of tags that the rule does not cover.
     except: Vec<String>,
+    /// Cover only tags with a version in this range, such as `>=1.20 <2`.
+    #[schemars(extend("default" = "", "unset" = "blank", "need" = "nonnull"))]
+    versions: String,
 }
 
 // A key without a value is refused wherever ignoring it would remove more.
@@ -75,16 +77,34 @@ pub(crate) struct Retention {
     #[serde(rename = "exclude")]
     #[schemars(extend("need" = "nonnull"))]
     excluded_repositories: Vec<String>,
-    /// Patterns of the tags that the rule applies to.
+    /// Patterns of the tags that the rule applies to: globs, or regular expressions such as `/^v\d+$/`.
     #[schemars(extend("need" = "nonempty"))]
     tags: Vec<String>,
+    /// Patterns of tags that the rule does not apply to.
+    #[schemars(extend("need" = "nonnull"))]
+    except: Vec<String>,
+    /// Apply the rule only to tags with a version in this range, such as `>=1.20 <2`.
+    #[schemars(extend("default" = "", "unset" = "blank", "need" = "nonnull"))]
+    versions: String,
     /// Remove images that have been untagged and not pulled for this long.
     #[serde(rename = "untagged", with = "As::<Window>")]
     untagged_ms: u64,
-    /// Keep this many of the most recently pushed tags.
+    /// Keep this many tags: the most recently pushed, unless `order` is set.
     #[serde(rename = "keep.last")]
     #[schemars(extend("default" = 0, "need" = "nonnull"))]
     keep_last: u32,
+    /// What `last` keeps: the tags most recently `pushed`, or those with the highest `version`.
+    #[serde(rename = "keep.order", with = "As::<Order>")]
+    #[schemars(extend("default" = "pushed", "need" = "nonnull"))]
+    orders_by_version: bool,
+    /// Apply `last` to each `major` or `minor` version, or to each value of the capture `group`.
+    #[serde(rename = "keep.per", with = "As::<Grouping>")]
+    #[schemars(extend("default" = "repository", "need" = "nonnull"))]
+    per: i32,
+    /// With `per`, let `last` keep tags of only this many groups: the newest, or the highest.
+    #[serde(rename = "keep.groups")]
+    #[schemars(extend("default" = 0))]
+    keep_groups: u32,
     /// What `last` counts: `tags` or `images`.
     #[serde(rename = "keep.count", with = "As::<Count>")]
     #[schemars(extend("default" = "tags"))]
@@ -129,6 +149,13 @@ message_form! {
 }
 
 choice!(Count => bool { "tags" => false, "images" => true });
+choice!(Order => bool { "pushed" => false, "version" => true });
+choice!(Grouping => i32 {
+    "repository" => Per::Repository as i32,
+    "major" => Per::Major as i32,
+    "minor" => Per::Minor as i32,
+    "group" => Per::Group as i32,
+});
 choice!(Undated => bool { "keep" => false, "created" => true });
 
 form!(
@@ -173,14 +200,29 @@ pub(crate) fn load(path: &Path) -> Result<Policy, ConfigError> {
 pub(crate) fn load_with_warnings(path: &Path) -> Result<(Policy, Vec<String>), ConfigError> {
     let report = Report::new(Some(path.display().to_string()));
     let directory = path.parent().filter(|_| path != Path::new(STANDARD_INPUT));
-    let policy = yaml::load(path, &report).and_then(|tree| {
-        // A truncated file must not remove every protection.
-        if tree.is_null() {
-            report.error(&tree.origin, "is empty; write `{}` to remove all policies");
-        }
-        read(&tree, directory.or(Some(Path::new(""))), &report)
-    });
+    let directory = directory.unwrap_or(Path::new(""));
+    let policy = yaml::load(path, &report).and_then(|tree| read_file(&tree, directory, &report));
     report.close_with(policy)
+}
+
+/// Like [`load_with_warnings`], for the contents of a file in `directory`.
+pub(crate) fn parse(
+    file: &str,
+    bytes: &[u8],
+    directory: &Path,
+) -> Result<(Policy, Vec<String>), ConfigError> {
+    let report = Report::new(Some(file.to_owned()));
+    let tree = yaml::parse_bytes(bytes, &report);
+    let policy = tree.and_then(|tree| read_file(&tree, directory, &report));
+    report.close_with(policy)
+}
+
+fn read_file(tree: &Node, directory: &Path, report: &Report) -> Option<Policy> {
+    // A truncated file must not remove every protection.
+    if tree.is_null() {
+        report.error(&tree.origin, "is empty; write `{}` to remove all policies");
+    }
+    read(tree, Some(directory), report)
 }
 
 /// Reads a whole document. Without a `directory`, it cannot name files.

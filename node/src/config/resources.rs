@@ -220,6 +220,20 @@ pub(crate) fn parse(
     })
 }
 
+/// Returns whether a file has a document of another kind than `Policy`.
+pub(crate) fn has_resources(bytes: &[u8]) -> bool {
+    let trees = trees(bytes, &Origin::Line, &Report::new(None));
+    let mut nodes = trees
+        .iter()
+        .flat_map(|tree| tree.items().iter().chain([tree]));
+    nodes.any(|node| {
+        node.get("kind")
+            .and_then(Node::text)
+            .and_then(parse_kind)
+            .is_some()
+    })
+}
+
 /// Reads one document from a request. It cannot name files.
 pub(crate) fn from_json(value: &Json) -> Result<Document, ConfigError> {
     let report = Report::new(Some("resource".to_owned()));

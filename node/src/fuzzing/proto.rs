@@ -3,6 +3,7 @@
 use std::fmt::{Debug, Display};
 use std::str::FromStr;
 
+use roadstead_proto::selector::{TagSelector, check_pattern, check_range};
 use roadstead_proto::{
     Algorithm, ContentRange, Digest, Hasher, Manifest, MediaType, Reference, RepositoryGlob,
     RepositoryName, UploadId, wildcard,
@@ -60,6 +61,32 @@ pub(super) const PATTERNS: Parser = Parser {
         if name.parse::<RepositoryName>().is_ok() {
             assert_eq!(glob.matches(name), is_match);
         }
+        true
+    },
+};
+
+/// A tag pattern, a range and a tag, on three lines.
+pub(super) const SELECTORS: Parser = Parser {
+    seeds: || {
+        samples(&[
+            "/^(?<version>.+)-a{1,2}$/\n>=1.20 <2 || 3.x\n1.21-a",
+            "v*\n1 - 2, !=1.5\nv1.4",
+        ])
+    },
+    check: |input| {
+        let text = String::from_utf8_lossy(input);
+        let mut lines = text.lines();
+        let [pattern, versions, tag] = [(); 3].map(|()| lines.next().unwrap_or_default());
+        if accepted(check_pattern(pattern).and(check_range(versions))).is_none() {
+            return false;
+        }
+        let tags = &[pattern.to_owned()];
+        let all = TagSelector {
+            tags,
+            ..TagSelector::default()
+        };
+        assert_eq!(all.selects(tag), all.parts(tag).is_some());
+        assert!(all.selects(tag) || !TagSelector { versions, ..all }.selects(tag));
         true
     },
 };

@@ -246,13 +246,14 @@ impl Resources {
                 results,
                 resets,
             } = spawn_blocking(planning).await??;
-            let command = ChangeResources { revision, changes };
-            if request.is_dry_run || command.changes.is_empty() {
+            let is_unchanged = changes.is_empty();
+            let command = Action::ChangeResources(ChangeResources { revision, changes });
+            Box::pin(self.metadata.require_level_of(&command)).await?;
+            if request.is_dry_run || is_unchanged {
                 return Ok(results);
             }
             // The change is not found again by a retry, so the tokens must end before it.
             self.end_credentials(&resets).await?;
-            let command = Action::ChangeResources(command);
             let executed = Box::pin(self.metadata.execute::<()>(command)).await;
             drop(turn);
             if executed.is_ok() {

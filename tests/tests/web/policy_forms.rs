@@ -157,6 +157,59 @@ fn the_suggested_retention_rule_keeps_releases() {
 }
 
 #[test]
+fn the_retention_form_offers_releases_and_branches_without_an_expression() {
+    let registry = start();
+    let app = user(&registry, "admin").repository("shop/app");
+    let tags = [
+        "1.9.2",
+        "1.9.1",
+        "2.0.0",
+        "fix-abcdef1",
+        "main-abcdef1",
+        "main-abcdef2",
+    ];
+    for (seed, tag) in (1..).zip(tags) {
+        app.push_image(tag, seed);
+    }
+    let mut admin = sign_in(&registry, "admin");
+    let choices = admin.get(&format!("{REGISTRY}?rule=retention"));
+    let fields = [
+        ("repositories", "shop/**"),
+        ("keep.last", "1"),
+        ("keep.groups", "20"),
+    ];
+    for (preset, reason) in [
+        ("releases", "among the highest 1 of 1.9"),
+        ("branches", "among the last 1 of fix"),
+    ] {
+        assert!(text(&choices).contains(&format!("preset={preset}")));
+        let path = format!("{REGISTRY}?rule=retention&preset={preset}");
+        assert!(!text(&admin.get(&path)).contains("name=\"tags\""));
+        let preview = edit(
+            &mut admin,
+            &path,
+            &[&fields[..], &[("action", "preview")]].concat(),
+        );
+        assert!(text(&preview).contains(reason), "{}", text(&preview));
+        edit(&mut admin, &path, &fields).expect(303);
+    }
+    run_cli(&registry, &["retention", "run"]).expect_exit(0);
+    let kept = json!(["1.9.2", "2.0.0", "fix-abcdef1", "main-abcdef2"]);
+    assert_eq!(app.tags("").json()["tags"], kept);
+    assert!(text(&admin.get(REGISTRY)).contains("of each of the 20 newest groups"));
+
+    let path = format!("{REGISTRY}?rule=retention&index=1");
+    let with = |tags| [&fields[..], &[("tags", tags), ("keep.per", "group")]].concat();
+    let refused = edit(&mut admin, &path, &with("/^(?<group>.+$/")).expect(400);
+    assert!(text(&refused).contains("at character 3"));
+    edit(&mut admin, &path, &with("a,/^(?<group>.+)-.{7,40}$/, b")).expect(303);
+    assert_eq!(
+        admin_json(&registry, "policy show")["policy"]["retention"][1]["tags"],
+        json!(["a", "/^(?<group>.+)-.{7,40}$/", "b"])
+    );
+}
+
+#[test]
 fn an_outdated_form_does_not_change_the_rule_that_took_its_place() {
     let registry = start();
     let rule = |name: &str| format!("\n- {{repositories: [{name}], tags: [v*]}}");

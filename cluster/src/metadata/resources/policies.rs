@@ -31,6 +31,13 @@ impl Policies {
         self.0.iter().flatten().flat_map(|row| &row.policy)
     }
 
+    /// Like [`Self::documents`], with the name of each project. `repository` is the one that these
+    /// policies were read for.
+    pub fn named<'a>(&'a self, repository: &'a str) -> impl Iterator<Item = (&'a str, &'a Policy)> {
+        let rows = prefixes_of(repository).zip(&self.0);
+        rows.filter_map(|(name, row)| Some((name, row.as_ref()?.policy.as_ref()?)))
+    }
+
     /// Returns a value that changes when any of the documents does.
     pub fn versions(&self) -> Vec<u64> {
         let version = |row: &Option<StoredPolicy>| row.as_ref().map_or(0, |it| it.revision);

@@ -3,10 +3,13 @@
 //! The sender of a bundle cannot ask the receiver's planner, so the receiver describes its rules and
 //! its newest tags. In doubt, a tag counts as kept.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 
 use reqwest::Method;
-use roadstead_proto::{RepositoryName, wildcard};
+use roadstead_cluster::retention::Ranking;
+use roadstead_proto::RepositoryName;
+use roadstead_proto::rpc::policy::Per;
+use roadstead_proto::selector::{TagSelector, is_expression, matches_any};
 use serde::{Deserialize, Serialize};
 
 use super::limits::LIST_BYTES_MAX;
@@ -18,6 +21,8 @@ use super::{Client, Error};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Retention {
+    /// See [`Self::to_json`].
+    #[serde(alias = "selector_rules")]
     pub(crate) rules: Vec<Rule>,
     pub(crate) immutable: Vec<Selection>,
     /// The tags that fill the slots of `last`, and at least the newest of each rule.
@@ -31,13 +36,17 @@ pub(crate) struct Retention {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Rule {
-    /// Patterns of the tags that it selects. Empty selects all.
-    pub(crate) tags: Vec<String>,
+    #[serde(flatten)]
+    pub(crate) selection: Selection,
     /// Patterns of the tags that it always keeps.
     pub(crate) kept: Vec<String>,
     pub(crate) last: usize,
     pub(crate) counts_images: bool,
     pub(crate) keeps_aliases: bool,
+    pub(crate) orders_by_version: bool,
+    /// A [`Per`].
+    pub(crate) per: i32,
+    pub(crate) groups: usize,
     /// How long it keeps a tag after its arrival.
     pub(crate) within_ms: u64,
 }
@@ -47,6 +56,7 @@ pub(crate) struct Rule {
 pub(crate) struct Selection {
     pub(crate) tags: Vec<String>,
     pub(crate) except: Vec<String>,
+    pub(crate) versions: String,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,13 +76,32 @@ pub(crate) enum Fate {
     Kept,
 }
 
-fn any(patterns: &[String], tag: &str) -> bool {
-    patterns.iter().any(|it| wildcard::matches(it, tag))
+impl Selection {
+    pub(crate) fn of(selector: TagSelector<'_>) -> Self {
+        Self {
+            tags: selector.tags.to_vec(),
+            except: selector.except.to_vec(),
+            versions: selector.versions.to_owned(),
+        }
+    }
+
+    fn selector(&self) -> TagSelector<'_> {
+        TagSelector {
+            tags: &self.tags,
+            except: &self.except,
+            versions: &self.versions,
+        }
+    }
 }
 
 impl Rule {
     pub(crate) fn selects(&self, tag: &str) -> bool {
-        self.tags.is_empty() || any(&self.tags, tag)
+        self.selection.selector().selects(tag)
+    }
+
+    /// Returns whether `last` keeps the latest pushes of the whole repository.
+    pub(crate) fn keeps_newest(&self) -> bool {
+        !self.orders_by_version && self.per == Per::Repository as i32
     }
 
     /// Returns what takes one of the slots of `last`.
@@ -86,6 +115,26 @@ impl Rule {
 }
 
 impl Retention {
+    /// Release 0.6 would misread rules with selectors, so they have a key that it ignores. Without
+    /// rules, it assumes that every tag stays.
+    pub(crate) fn to_json(&self) -> serde_json::Value {
+        let is_new = |rule: &Rule| {
+            !rule.selection.selector().has_only_globs()
+                || !rule.selection.except.is_empty()
+                || rule.kept.iter().any(|it| is_expression(it))
+                || !rule.keeps_newest()
+        };
+        let mut immutable = self.immutable.iter();
+        let mut document = serde_json::json!(self);
+        if (self.rules.iter().any(is_new) || immutable.any(|it| !it.selector().has_only_globs()))
+            && let Some(keys) = document.as_object_mut()
+            && let Some(rules) = keys.remove("rules")
+        {
+            keys.insert("selector_rules".to_owned(), rules);
+        }
+        document
+    }
+
     /// `aliases` are the other tags that arrive with the image, and their push times.
     pub(crate) fn fate(
         &self,
@@ -122,15 +171,17 @@ impl Retention {
     }
 
     fn own_fate(&self, tag: &str, dated: &Dated, now_unix_ms: u64) -> Fate {
-        let is_immutable = |it: &Selection| any(&it.tags, tag) && !any(&it.except, tag);
-        if self.immutable.iter().any(is_immutable) {
+        if self.immutable.iter().any(|it| it.selector().selects(tag)) {
             return Fate::Kept;
         }
         let age_ms = now_unix_ms.saturating_sub(dated.pushed_unix_ms);
         let may_have_left = dated.pushed_unix_ms < self.history_unix_ms
             || self.removed.get(tag) == Some(&dated.digest);
         let under = |rule: &Rule| {
-            if any(&rule.kept, tag) || age_ms < rule.within_ms || self.has_slot(rule, dated) {
+            if matches_any(&rule.kept, tag)
+                || age_ms < rule.within_ms
+                || self.has_slot(rule, tag, dated)
+            {
                 Fate::Kept
             } else if rule.within_ms == 0 {
                 Fate::Removed
@@ -144,13 +195,26 @@ impl Retention {
         selecting.map(under).max().unwrap_or(Fate::Kept)
     }
 
-    fn has_slot(&self, rule: &Rule, dated: &Dated) -> bool {
-        let mut slots = HashSet::new();
-        let newer = self.tags.iter();
-        let newer = newer.filter(|(_, other)| other.pushed_unix_ms > dated.pushed_unix_ms);
-        let newer = newer.filter(|(tag, _)| rule.selects(tag));
-        let distinct = newer.filter(|(tag, other)| slots.insert(rule.slot(tag, other)));
-        distinct.take(rule.last).count() < rule.last
+    fn has_slot(&self, rule: &Rule, tag: &str, dated: &Dated) -> bool {
+        let Ok(per) = Per::try_from(rule.per) else {
+            return true;
+        };
+        let ranking = Ranking {
+            selector: rule.selection.selector(),
+            last: rule.last,
+            counts_images: rule.counts_images,
+            orders_by_version: rule.orders_by_version,
+            per,
+            groups: rule.groups,
+        };
+        let Some(mut rivals) = ranking.rivals(tag, dated.pushed_unix_ms) else {
+            return true;
+        };
+        let mut others = self.tags.iter().filter(|(_, other)| {
+            !rule.keeps_newest() || other.pushed_unix_ms > dated.pushed_unix_ms
+        });
+        !others.any(|(tag, other)| rivals.add(tag, &other.digest, other.pushed_unix_ms))
+            && rivals.leave_a_slot()
     }
 }
 

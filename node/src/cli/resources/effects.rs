@@ -69,9 +69,10 @@ impl Effects {
             repository: name.to_owned(),
             policy: global,
             projects: related,
+            lists_kept: false,
         };
         // Without its own rules, a project's tags can fall to the rules around it.
-        if let Some(totals) = if_member(retention::visit_expired(node, request, |_| Ok(())).await)?
+        if let Some(totals) = if_member(retention::totals(node, request).await)?
             && (!policy.retention.is_empty() || totals.removes_something())
         {
             lines.push(totals.to_string());

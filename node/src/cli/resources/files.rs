@@ -23,17 +23,7 @@ pub(in crate::cli) fn load(paths: &[PathBuf]) -> Result<Contents, CliError> {
     }
     let (mut all, mut problems) = (Contents::default(), Vec::new());
     for path in files {
-        let (name, input): (_, Box<dyn Read>) = if is_standard_input(&path) {
-            ("standard input".to_owned(), Box::new(io::stdin()))
-        } else {
-            let file = File::open(&path).map_err(|error| unreadable(&path, &error))?;
-            (path.display().to_string(), Box::new(file))
-        };
-        let mut bytes = Vec::new();
-        let read = input
-            .take(FILE_BYTES_MAX as u64 + 1)
-            .read_to_end(&mut bytes);
-        read.map_err(|error| unreadable(&path, &error))?;
+        let (name, bytes) = read(&path)?;
         match parse(&name, &bytes, Some(path.parent().unwrap_or(Path::new("")))) {
             Ok(found) => {
                 all.documents.extend(found.documents);
@@ -53,6 +43,22 @@ pub(in crate::cli) fn load(paths: &[PathBuf]) -> Result<Contents, CliError> {
     } else {
         Err(CliError::config(problems.join("\n")))
     }
+}
+
+/// Returns the name of a file for messages, and its contents.
+pub(super) fn read(path: &Path) -> Result<(String, Vec<u8>), CliError> {
+    let (name, input): (_, Box<dyn Read>) = if is_standard_input(path) {
+        ("standard input".to_owned(), Box::new(io::stdin()))
+    } else {
+        let file = File::open(path).map_err(|error| unreadable(path, &error))?;
+        (path.display().to_string(), Box::new(file))
+    };
+    let mut bytes = Vec::new();
+    let read = input
+        .take(FILE_BYTES_MAX as u64 + 1)
+        .read_to_end(&mut bytes);
+    read.map_err(|error| unreadable(path, &error))?;
+    Ok((name, bytes))
 }
 
 fn is_standard_input(path: &Path) -> bool {

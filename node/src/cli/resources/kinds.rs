@@ -121,6 +121,8 @@ static NOUNS: [Noun; 7] = [
             text("url", "URL", "URL of the remote registry").required(true),
             list("repositories", "repository", "PATTERN", "Source repositories to copy. Repeatable").required(true),
             list("tags", "tag", "PATTERN", "Copy only these tags. Repeatable"),
+            list("except", "except", "PATTERN", "Skip these tags. Repeatable"),
+            text("versions", "RANGE", "Copy only tags with a version in this range, such as '>=1.20 <2'"),
             text("sourceprefix", "PREFIX", "Prefix to remove from names").long("source-prefix"),
             text("targetprefix", "PREFIX", "Prefix to add to names").long("target-prefix"),
             switch("delete", "Also delete at the target what the source deletes"),

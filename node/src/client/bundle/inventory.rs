@@ -192,8 +192,7 @@ impl fmt::Display for Inventory {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(formatter, "{HEADER}")?;
         for (name, retention) in &self.retention {
-            let json = serde_json::to_string(retention).map_err(|_| fmt::Error)?;
-            writeln!(formatter, "{RETENTION}{name} {json}")?;
+            writeln!(formatter, "{RETENTION}{name} {}", retention.to_json())?;
         }
         let mut blobs = self.blobs.iter();
         blobs.try_for_each(|(digest, names)| writeln!(formatter, "{digest} {}", names.join(" ")))

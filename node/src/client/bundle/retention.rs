@@ -81,7 +81,9 @@ impl<'a> Arrivals<'a> {
         };
         let mut rules = self.retention.rules.iter();
         rules.any(|rule| {
-            rule.last > 0 && rule.selects(tag.as_str()) && self.claims(rule) > rule.last
+            rule.last > 0
+                && rule.selects(tag.as_str())
+                && (rule.groups > 0 || self.claims(rule) > rule.last)
         })
     }
 

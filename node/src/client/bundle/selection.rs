@@ -8,19 +8,23 @@ use std::str::FromStr;
 
 use futures::{StreamExt, stream};
 use roadstead_proto::digest_tag::cosign_subject;
-use roadstead_proto::{Digest, Reference, RepositoryGlob, RepositoryName, Tag, wildcard};
+use roadstead_proto::selector::{TagSelector, check_pattern, is_expression};
+use roadstead_proto::{Digest, Reference, RepositoryGlob, RepositoryName, Tag};
 
 use super::contents::Entry;
 use super::limits::{LIST_BYTES_MAX, LOOKUPS_MAX};
 use super::{Error, Row, read_text, unthrottled};
 use crate::base::remote_registry::{Client, optional};
 
-/// `REPOSITORY`, `REPOSITORY:TAG` or `REPOSITORY@DIGEST`. Names may have wildcards.
+/// `REPOSITORY`, `REPOSITORY:TAG` or `REPOSITORY@DIGEST`. Names and tags may be patterns.
 #[derive(Debug, Clone)]
 pub(crate) struct Selector {
     text: String,
     repositories: RepositoryGlob,
     tags: Option<String>,
+    /// With `versions`, narrows a pattern. See [`Self::narrow`].
+    except: Vec<String>,
+    versions: String,
     digest: Option<Digest>,
     /// Whether the digest is selected by the tags that point to it, if it has any.
     prefers_tags: bool,
@@ -36,11 +40,19 @@ impl FromStr for Selector {
         let (name, tags) = name
             .split_once(':')
             .map_or((name, None), |it| (it.0, Some(it.1)));
-        if tags.is_some_and(|it| it.replace(['*', '?'], "a").parse::<Tag>().is_err()) {
-            return Err(
-                "expected REPOSITORY, REPOSITORY:TAG or REPOSITORY@DIGEST, without a host".into(),
-            );
-        } else if digest.is_some() && text.contains(['*', '?']) {
+        if let Some(pattern) = tags
+            && let Err(error) = check_pattern(pattern)
+        {
+            // The colon of a host's port or of a URL is followed by a path.
+            let has_host =
+                pattern.contains('/') && !pattern.ends_with('/') && !pattern.starts_with("/^");
+            return Err(match has_host {
+                true => "expected REPOSITORY, REPOSITORY:TAG or REPOSITORY@DIGEST, without a host"
+                    .into(),
+                false => error.to_string(),
+            });
+        } else if digest.is_some() && (text.contains(['*', '?']) || tags.is_some_and(is_expression))
+        {
             return Err("a reference with a digest cannot have wildcards".into());
         }
         let (repositories, digest) = (name.parse::<RepositoryGlob>(), digest.map(Digest::from_str));
@@ -48,6 +60,8 @@ impl FromStr for Selector {
             text: text.to_owned(),
             repositories: repositories.map_err(|error| error.to_string())?,
             tags: tags.map(str::to_owned),
+            except: Vec::new(),
+            versions: String::new(),
             digest: digest.transpose().map_err(|error| error.to_string())?,
             prefers_tags: false,
         })
@@ -61,13 +75,35 @@ impl fmt::Display for Selector {
 }
 
 impl Selector {
+    fn tag_selector(&self) -> TagSelector<'_> {
+        TagSelector {
+            tags: self.tags.as_slice(),
+            except: &self.except,
+            versions: &self.versions,
+        }
+    }
+
+    /// Returns whether it has a tag or a digest, and no pattern for it.
+    fn is_exact(&self) -> bool {
+        self.digest.is_some()
+            || self
+                .tags
+                .as_ref()
+                .is_some_and(|it| it.parse::<Tag>().is_ok())
+    }
+
+    /// Leaves out some of the tags that a pattern matches. An image that is named stays selected.
+    pub(crate) fn narrow(&mut self, except: &[String], versions: Option<&str>) {
+        if !self.is_exact() {
+            except.clone_into(&mut self.except);
+            versions.unwrap_or_default().clone_into(&mut self.versions);
+        }
+    }
+
     pub(super) fn matches(&self, entry: &Entry) -> bool {
-        let has_tag = |pattern: &str| {
-            let tag = entry.tag.as_ref();
-            tag.is_some_and(|it| wildcard::matches(pattern, it.as_str()))
-        };
+        let (selector, tag) = (self.tag_selector(), entry.tag.as_ref());
         self.repositories.matches(entry.repository.as_str())
-            && self.tags.as_deref().is_none_or(has_tag)
+            && (selector.is_empty() || tag.is_some_and(|it| selector.selects(it.as_str())))
             && self.digest.as_ref().is_none_or(|it| *it == entry.digest)
     }
 
@@ -75,16 +111,14 @@ impl Selector {
     pub(super) fn covers(&self, repository: &str) -> bool {
         self.digest.is_none()
             && self.tags.as_deref().is_none_or(|it| it == "*")
+            && self.except.is_empty()
+            && self.versions.is_empty()
             && self.repositories.matches(repository)
     }
 
     /// Returns whether it names this tag or digest, without a pattern for it.
     pub(super) fn names(&self, entry: &Entry) -> bool {
-        let is_exact = self
-            .tags
-            .as_ref()
-            .is_some_and(|it| !it.contains(['*', '?']));
-        (is_exact || self.digest.is_some()) && self.matches(entry)
+        self.is_exact() && self.matches(entry)
     }
 
     /// Like [`Self::names`], without a pattern for the repository either.
@@ -259,7 +293,7 @@ impl Search<'_> {
         } else {
             for tag in tags
                 .iter()
-                .filter(|it| wildcard::matches(pattern, it.as_str()))
+                .filter(|it| selector.tag_selector().selects(it.as_str()))
             {
                 if !self.is_attached(name, tag).await? {
                     references.push(Reference::Tag(tag.clone()));

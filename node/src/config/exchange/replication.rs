@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use roadstead_proto::{RepositoryGlob, Tag, wildcard};
+use roadstead_proto::selector::{
+    TagSelector, check_pattern, check_range, is_expression, matches_any,
+};
+use roadstead_proto::{RepositoryGlob, Tag};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use url::Url;
@@ -54,12 +57,18 @@ pub(crate) struct ReplicationRule {
     /// Globs of source repositories to skip.
     #[serde(rename = "exclude.repositories", with = "As::<Vec<Glob>>")]
     excluded_repositories: Vec<RepositoryGlob>,
-    /// Globs of the tags to copy.
-    #[serde(with = "As::<Vec<TagGlob>>")]
+    /// Patterns of the tags to copy: globs, or regular expressions such as `/^v\d+$/`.
+    #[serde(with = "As::<Vec<TagPattern>>")]
     #[schemars(extend("otherwise" = "all tags"))]
     tags: Vec<String>,
-    /// Globs of tags to skip.
-    #[serde(rename = "exclude.tags", with = "As::<Vec<TagGlob>>")]
+    /// Patterns of tags to skip.
+    #[serde(with = "As::<Vec<TagPattern>>")]
+    except: Vec<String>,
+    /// Copy only tags with a version in this range, such as `>=1.20 <2`.
+    #[serde(with = "As::<Option<Range>>")]
+    versions: Option<String>,
+    /// Another name for `except`.
+    #[serde(rename = "exclude.tags", with = "As::<Vec<TagPattern>>")]
     excluded_tags: Vec<String>,
     /// Prefix to remove from names. Repositories outside it are skipped.
     #[serde(rename = "sourceprefix", with = "As::<Prefix>")]
@@ -102,8 +111,14 @@ text_form!(Name => String, "up to 128 letters, digits and `._-`", |text| {
     text.parse::<Tag>().ok().map(|name| name.to_string())
 });
 
-text_form!(TagGlob => String, "a tag, in which `*` and `?` are wildcards", |text| {
-    text.replace(['*', '?'], "x").parse::<Tag>().is_ok().then(|| text.to_owned())
+form!(TagPattern: String => String, |text| {
+    check_pattern(&text).map_err(|error| format!("has an {error}"))?;
+    Ok(text)
+});
+
+form!(Range: String => String, |text| {
+    check_range(&text).map_err(|error| format!("has an {error}"))?;
+    Ok(text)
 });
 
 impl ReplicationRule {
@@ -139,7 +154,9 @@ impl ReplicationRule {
     pub(crate) fn deletion_scope(&self) -> String {
         let globs = [&self.repositories, &self.excluded_repositories];
         let globs = globs.map(|it| Vec::from_iter(it.iter().map(RepositoryGlob::as_str)));
-        let tags = [&self.tags, &self.excluded_tags];
+        let skipped = [&self.excluded_tags[..], &self.except].concat();
+        let mut tags = vec![self.tags.clone(), skipped];
+        tags.extend(self.versions.clone().map(|range| vec![range]));
         let names = [
             self.remote.url.as_str(),
             &self.source_prefix,
@@ -171,17 +188,26 @@ impl ReplicationRule {
         }
     }
 
+    fn selector(&self) -> TagSelector<'_> {
+        TagSelector {
+            tags: &self.tags,
+            except: &self.except,
+            versions: self.versions.as_deref().unwrap_or_default(),
+        }
+    }
+
     pub(crate) fn selects(&self, tag: &Tag) -> bool {
-        let matches = |globs: &[String]| {
-            globs
-                .iter()
-                .any(|glob| wildcard::matches(glob, tag.as_str()))
-        };
-        (self.tags.is_empty() || matches(&self.tags)) && !matches(&self.excluded_tags)
+        self.selector().selects(tag.as_str()) && !matches_any(&self.excluded_tags, tag.as_str())
     }
 
     pub(crate) fn filters_tags(&self) -> bool {
-        !self.tags.is_empty() || !self.excluded_tags.is_empty()
+        !self.selector().is_empty() || !self.excluded_tags.is_empty()
+    }
+
+    /// Returns whether one of its tag patterns is a regular expression.
+    pub(crate) fn has_expressions(&self) -> bool {
+        let patterns = [&self.tags, &self.except, &self.excluded_tags];
+        patterns.into_iter().flatten().any(|it| is_expression(it))
     }
 
     /// Checks that the keys of the rule are consistent.

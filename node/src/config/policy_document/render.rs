@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use roadstead_proto::rpc::policy::{Policy, RetentionRule};
+use roadstead_proto::rpc::policy::Policy;
 use serde_json::{Value, json};
 
 use super::{Sections, gate};
@@ -101,34 +101,4 @@ pub(crate) fn block(map: &Value, indent: usize) -> String {
         };
     }
     text
-}
-
-/// Explains why an untagged image expires under a rule.
-pub(crate) fn untagged_reason(rule: &RetentionRule) -> String {
-    format!(
-        "untagged and not pulled for {}",
-        window(rule.untagged_ms).unwrap_or_default()
-    )
-}
-
-/// Explains why a tag expires under a rule, by listing the conditions that it does not meet.
-pub(crate) fn retention_reason(rule: &RetentionRule) -> String {
-    let (last, tags) = (rule.keep_last, rule.keep_tags.join(" or "));
-    let reasons = [
-        (last > 0).then(|| {
-            format!(
-                "not among the last {last}{}",
-                if rule.counts_images { " images" } else { "" }
-            )
-        }),
-        window(rule.keep_pushed_within_ms).map(|it| format!("not pushed within {it}")),
-        window(rule.keep_pulled_within_ms).map(|it| format!("not pulled within {it}")),
-        (!tags.is_empty()).then(|| format!("not named {tags}")),
-    ];
-    let reasons = Vec::from_iter(reasons.into_iter().flatten());
-    if reasons.is_empty() {
-        "the rule keeps nothing".to_owned()
-    } else {
-        reasons.join(", ")
-    }
 }

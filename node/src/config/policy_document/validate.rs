@@ -5,11 +5,14 @@ use std::collections::BTreeSet;
 use prost::Message;
 use roadstead_cluster::metadata::limits::{POLICY_BYTES_MAX, PREFIX_DEPTH_MAX};
 use roadstead_cluster::retention::keeps_tags;
-use roadstead_proto::rpc::policy::{Policy, RetentionRule, VulnerabilityRule};
-use roadstead_proto::{Digest, RepositoryGlob, RepositoryName, Tag};
+use roadstead_proto::rpc::policy::{Per, Policy, RetentionRule, VulnerabilityRule};
+use roadstead_proto::selector::{TagSelector, check_pattern, check_range, is_expression};
+use roadstead_proto::{Digest, RepositoryGlob, RepositoryName};
 
 use super::{exceptions, show_expiry, signatures};
-use crate::config::limits::{POLICY_PATTERNS_MAX, POLICY_RULES_MAX, POLICY_TEXT_CHARS_MAX};
+use crate::config::limits::{
+    POLICY_EXPRESSIONS_MAX, POLICY_PATTERNS_MAX, POLICY_RULES_MAX, POLICY_TEXT_CHARS_MAX,
+};
 use crate::config::reading::Problem;
 
 /// The values of `deny`, in descending order.
@@ -28,15 +31,15 @@ pub(crate) fn check(policy: &Policy) -> Result<(), Problem> {
     rules("immutability", &policy.immutability, |rule| {
         repositories(&rule.repositories)?;
         Problem::unless(!rule.tags.is_empty(), "", "tags is missing")?;
-        each("tags", &rule.tags, tag_pattern)?;
-        each("except", &rule.except, tag_pattern)
+        selector(rule.selector())
     })?;
     rules("retention", &policy.retention, |rule| {
         repositories(&rule.repositories)?;
         each("exclude", &rule.excluded_repositories, repository_pattern)?;
-        each("tags", &rule.tags, tag_pattern)?;
+        selector(rule.selector())?;
         each("keep.tags", &rule.keep_tags, tag_pattern)?;
-        Problem::at("keep", keep(rule))
+        Problem::at("keep", keep(rule))?;
+        Problem::at("keep", ranking(rule))
     })?;
     rules("signatures", &policy.signatures, |rule| {
         signatures::Rule::parse(rule).map(drop)
@@ -90,10 +93,17 @@ fn size(policy: &Policy) -> Checked {
             &it.repositories,
             &it.keep_tags,
             &it.tags,
+            &it.except,
             &it.excluded_repositories,
         ]
     });
-    if immutability.chain(retention).flatten().count() > POLICY_PATTERNS_MAX {
+    let patterns = Vec::from_iter(immutability.chain(retention).flatten());
+    if patterns.iter().filter(|it| is_expression(it)).count() > POLICY_EXPRESSIONS_MAX {
+        return Err(format!(
+            "immutability and retention have more than {POLICY_EXPRESSIONS_MAX} regular expressions"
+        ));
+    }
+    if patterns.len() > POLICY_PATTERNS_MAX {
         return Err(format!(
             "immutability and retention have more than {POLICY_PATTERNS_MAX} patterns"
         ));
@@ -114,20 +124,40 @@ fn repository_pattern(pattern: &str) -> Checked {
 }
 
 fn tag_pattern(pattern: &str) -> Checked {
-    let example = pattern.replace(['*', '?'], "a").parse::<Tag>();
-    example.map(drop).map_err(|_| {
-        format!(
-            "invalid tag pattern `{pattern:.128}`: expected a tag with the wildcards `*` and `?`, \
-             not a regular expression"
-        )
-    })
+    check_pattern(pattern).map_err(|error| error.to_string())
+}
+
+fn selector(selector: TagSelector<'_>) -> Result<(), Problem> {
+    each("tags", selector.tags, tag_pattern)?;
+    each("except", selector.except, tag_pattern)?;
+    match selector.versions {
+        "" => Ok(()),
+        range => Problem::at("versions", check_range(range).map_err(|it| it.to_string())),
+    }
+}
+
+fn ranking(rule: &RetentionRule) -> Checked {
+    let per = Per::try_from(rule.per).map_err(|_| "the value of `per` is unknown")?;
+    let reason = if rule.keep_last == 0 && (rule.orders_by_version || per != Per::Repository) {
+        "`order` and `per` apply only to `last`"
+    } else if rule.keep_groups > 0 && per == Per::Repository {
+        "`groups` needs `per`"
+    } else if per == Per::Group && !rule.selector().has_groups() {
+        "`per: group` needs an expression in `tags` with the capture `group`, such as \
+         `/^(?<group>.+)-[0-9a-f]{7,40}$/`"
+    } else if rule.orders_by_version && (rule.counts_images || rule.uses_creation_time) {
+        "`order: version` counts versions, so it cannot be combined with `count` or `undated`"
+    } else {
+        return Ok(());
+    };
+    Err(reason.to_owned())
 }
 
 fn keep(rule: &RetentionRule) -> Checked {
     let reason = match (keeps_tags(rule), rule.keep_nothing) {
         _ if rule.counts_images && rule.keep_last == 0 => "`count` applies only to `last`",
         (false, false)
-            if rule.untagged_ms > 0 && rule.tags.is_empty() && !rule.uses_creation_time =>
+            if rule.untagged_ms > 0 && rule.selector().is_empty() && !rule.uses_creation_time =>
         {
             return Ok(());
         }

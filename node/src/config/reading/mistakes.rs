@@ -3,6 +3,8 @@
 //! The rules follow the declared keys, so they cover every kind of file and each new key. A warning
 //! never quotes a value that could be a secret.
 
+use roadstead_proto::selector::is_expression;
+
 use super::Report;
 use super::schema::{Key, Shape};
 use super::tree::{Node, Origin, Value, join, last_key};
@@ -160,7 +162,7 @@ fn has_variable(text: &str) -> bool {
 /// Recognizes a pattern in which `.*` stands for any text. A dot is expected in a version, and the
 /// author of a pattern with a plain `*` knows the wildcards.
 fn expression(path: &str, pattern: &str) -> Option<String> {
-    if !GLOBS.contains(&last_key(path)) || path == EXPRESSIONS {
+    if !GLOBS.contains(&last_key(path)) || path == EXPRESSIONS || is_expression(pattern) {
         return None;
     }
     let (before, _) = pattern.split_once(".*")?;
@@ -216,7 +218,7 @@ mod tests {
             assert!(expression("password", pattern).is_none(), "{pattern}");
         }
         let globs = "v1.* 1.2.* v*.* *.*.* v?.* *-rc.* 1.0.0-beta.* sha256-*.sig docker.io/** \
-                     docker.*/** nightly.?* stable*";
+                     docker.*/** nightly.?* stable* /^v-.*$/";
         for pattern in globs.split(' ') {
             assert_eq!(expression("tags", pattern), None, "{pattern}");
         }

@@ -10,7 +10,7 @@ use roadstead_proto::digest_tag::DigestTag;
 use roadstead_proto::rpc::state::Event;
 use roadstead_proto::wildcard;
 
-use super::limits::{REPLACEMENTS_SEARCHED_MAX, TAG_CHANGES_SEARCHED_MAX};
+use super::limits::{RANKED_TAGS_MAX, REPLACEMENTS_SEARCHED_MAX, TAG_CHANGES_SEARCHED_MAX};
 use crate::base::agent::Agent;
 use crate::base::remote_registry::retention::{Dated, Retention, Rule, Selection};
 
@@ -74,11 +74,14 @@ pub(crate) fn retention_of(view: &dyn View, repository: &str) -> Result<Retentio
     let mut answer = Retention::default();
     for group in retention::groups(&document, repository) {
         answer.rules.push(Rule {
-            tags: group.tags,
+            selection: Selection::of(group.selector()),
             kept: group.keep_tags,
             last: group.keep_last as usize,
             counts_images: group.counts_images,
             keeps_aliases: group.keeps_aliases,
+            orders_by_version: group.orders_by_version,
+            per: group.per,
+            groups: group.keep_groups as usize,
             within_ms: group.keep_pushed_within_ms.max(group.keep_pulled_within_ms),
         });
     }
@@ -96,8 +99,7 @@ pub(crate) fn retention_of(view: &dyn View, repository: &str) -> Result<Retentio
     for rule in document.immutability {
         let mut patterns = rule.repositories.iter();
         if patterns.any(|it| wildcard::matches_repository(it, repository)) {
-            let (tags, except) = (rule.tags, rule.except);
-            answer.immutable.push(Selection { tags, except });
+            answer.immutable.push(Selection::of(rule.selector()));
         }
     }
     let mut tags = Vec::new();
@@ -117,8 +119,13 @@ pub(crate) fn retention_of(view: &dyn View, repository: &str) -> Result<Retentio
     tags.sort_by_key(|(_, dated)| Reverse(dated.pushed_unix_ms));
     for rule in &answer.rules {
         let mut slots = HashSet::new();
+        let slots_max = if rule.keeps_newest() {
+            rule.last.max(1)
+        } else {
+            RANKED_TAGS_MAX
+        };
         for (tag, dated) in tags.iter().filter(|(tag, _)| rule.selects(tag)) {
-            if slots.insert(rule.slot(tag, dated)) && slots.len() > rule.last.max(1) {
+            if slots.insert(rule.slot(tag, dated)) && slots.len() > slots_max {
                 break;
             }
             answer.tags.insert(tag.clone(), dated.clone());

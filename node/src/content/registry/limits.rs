@@ -129,3 +129,7 @@ pub(super) const TAG_VALUES_MAX: usize = 256;
 
 /// Blobs whose first byte one request of a replication check reads concurrently.
 pub(super) const BLOBS_EXAMINED_AT_ONCE: usize = 16;
+
+/// Tags that describe a retention rule with `order` or `per` to another site. With fewer, that site
+/// assumes that more of its own would stay.
+pub(super) const RANKED_TAGS_MAX: usize = 2_000;

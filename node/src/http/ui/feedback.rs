@@ -7,6 +7,7 @@ use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{
     ApplyResourcesRequest, DeleteResourceRequest, Document, Kind, Resource,
 };
+use roadstead_proto::selector::is_expression;
 
 use super::confirm::Question;
 use super::{Visit, WebError, format, render, with_status};
@@ -145,8 +146,17 @@ impl Visit<'_> {
     /// Returns the entries of a field that are separated by commas or white space.
     pub(super) fn list(&self, name: &str) -> Vec<String> {
         let is_separator = |it: char| it == ',' || it.is_whitespace();
-        let entries = self.field(name).split(is_separator);
-        Vec::from_iter(entries.filter(|it| !it.is_empty()).map(str::to_owned))
+        let mut rest = self.field(name).trim_start_matches(is_separator);
+        let mut entries = Vec::new();
+        while !rest.is_empty() {
+            // A comma in a regular expression, as in `{7,40}`, separates nothing.
+            let expression_end = rest.find("$/").filter(|_| is_expression(rest));
+            let end = expression_end.map(|it| it + 2).or(rest.find(is_separator));
+            let (entry, after) = rest.split_at(end.unwrap_or(rest.len()));
+            entries.push(entry.to_owned());
+            rest = after.trim_start_matches(is_separator);
+        }
+        entries
     }
 
     /// Replaces one version of a resource. Version 0 creates it.

@@ -1,18 +1,20 @@
 //! The editor of a policy, for projects and for the registry. `policy_editor.html` shows it.
 //!
-//! The query selects a form: `rule=SECTION` adds a rule, `index` edits one, and `remove=true` removes
-//! it. Without a form, the page lists the rules and has the whole policy as YAML.
+//! The query selects a form: `rule=SECTION` adds a rule, which `preset` can fill in. `index` edits one,
+//! and `remove=true` removes it. Without a form, the page lists the rules and has the whole policy as YAML.
 
+mod presets;
 mod rules;
 
 use roadstead_proto::Algorithm;
 use roadstead_proto::rpc::policy::Policy;
 use serde_json::Value;
 
+use self::presets::{PRESETS, Preset};
 use self::rules::{Section, Summary};
 use super::chart::{Bar, Chart};
 use super::feedback::{Changed, Feedback};
-use super::fields::{self, Control};
+use super::fields::{self, Control, Field};
 use super::{Visit, WebError};
 use crate::base::format::{count, size};
 use crate::config::policy_document::{to_json, to_yaml};
@@ -49,6 +51,9 @@ pub(super) struct Form {
     pub(super) section: Section,
     /// The rule as it is stored. `None` for a new rule.
     pub(super) current: Option<Summary>,
+    /// The choices for a new rule, and the key of the selected one.
+    pub(super) presets: &'static [Preset],
+    pub(super) preset: &'static str,
     /// Empty if the rule is to be removed.
     pub(super) controls: Vec<Control>,
     /// Identifies the values of a preview. Other values are previewed before they are saved.
@@ -61,6 +66,7 @@ struct Selection {
     section: Section,
     index: Option<usize>,
     is_removal: bool,
+    preset: Option<&'static Preset>,
 }
 
 impl Selection {
@@ -71,15 +77,32 @@ impl Selection {
         let section = Section::ALL.into_iter().find(|it| it.key() == key);
         let index = visit.query.given("index").map(str::parse).transpose();
         let index = index.map_err(|_| WebError::NotFound)?;
-        Ok(Some(Self {
+        let mut selection = Self {
             section: section.ok_or(WebError::NotFound)?,
             index,
             is_removal: index.is_some() && visit.query.flag("remove")?,
-        }))
+            preset: None,
+        };
+        if let Some(key) = visit.query.given("preset") {
+            let preset = selection.presets().iter().find(|it| it.key == key);
+            selection.preset = Some(preset.ok_or(WebError::NotFound)?);
+        }
+        Ok(Some(selection))
+    }
+
+    fn presets(self) -> &'static [Preset] {
+        match (self.section, self.index) {
+            (Section::Retention, None) => &PRESETS,
+            _ => &[],
+        }
+    }
+
+    fn fields(self) -> &'static [Field] {
+        self.preset.map_or(self.section.fields(), |it| it.fields)
     }
 
     fn fingerprint(self, visit: &Visit<'_>) -> String {
-        let values = self.section.fields().iter().map(|it| visit.field(it.key));
+        let values = self.fields().iter().map(|it| visit.field(it.key));
         let values = Vec::from_iter(values).join("\n");
         Algorithm::Sha256.digest(values.as_bytes()).to_string()
     }
@@ -87,7 +110,11 @@ impl Selection {
     fn rule(self, policy: &Policy, project: Option<&str>) -> Result<Value, WebError> {
         let Some(index) = self.index else {
             let pattern = project.map_or("**".to_owned(), |name| format!("{name}/**"));
-            return Ok(self.section.suggestion(&pattern));
+            let mut rule = self
+                .preset
+                .map_or_else(|| self.section.suggestion(), |it| (it.rule)());
+            rule["repositories"] = Value::from([pattern]);
+            return Ok(rule);
         };
         let rule = self.section.stored(policy, index);
         rule.ok_or_else(|| WebError::Unknown("that rule no longer exists".to_owned()))
@@ -157,7 +184,7 @@ impl<T: Target> Session<'_, T> {
                 let rule = selection.rule(&policy, project)?;
                 let new = match selection.is_removal {
                     true => Policy::default(),
-                    false => selection.section.read(visit, rule)?,
+                    false => selection.section.read(visit, selection.fields(), rule)?,
                 };
                 selection.section.replace(&mut policy, selection.index, new);
             }
@@ -207,11 +234,13 @@ impl<T: Target> Session<'_, T> {
             let mut summaries = section.summaries(&policy).into_iter();
             form = Some(Form {
                 section,
+                presets: selection.presets(),
+                preset: selection.preset.map_or("", |it| it.key),
                 fingerprint: selection.fingerprint(visit),
                 current: selection.index.and_then(|index| summaries.nth(index)),
                 controls: match selection.is_removal {
                     true => Vec::new(),
-                    false => fields::controls(section.fields(), &rule, entered),
+                    false => fields::controls(selection.fields(), &rule, entered),
                 },
             });
         }

@@ -159,7 +159,7 @@ pub(in crate::http) async fn answer(
             let name = name.clone();
             let read =
                 registry.read_at_length(move |view| arrivals::retention_of(view, name.as_str()));
-            in_body(RETENTION, "true").json(read.await?)
+            in_body(RETENTION, "true").json(read.await?.to_json())
         }
     })
 }

@@ -36,11 +36,13 @@ pub(crate) struct Pass {
     global: Arc<Policy>,
     /// The global document with the rules of the current repository's projects.
     document: Arc<Policy>,
-    project_versions: Vec<u64>,
+    projects: resources::Policies,
     /// The one project to visit.
     project: Option<String>,
     /// Policies to evaluate in place of those that the projects have.
     pub(crate) replacements: BTreeMap<String, Policy>,
+    /// Whether a preview also lists the tags that stay.
+    pub(crate) lists_kept: bool,
     /// Skips repositories whose projects changed their policy more recently.
     settling: Duration,
     filter: Option<RepositoryGlob>,
@@ -58,9 +60,10 @@ impl Pass {
             policies,
             global: document.into(),
             document: Arc::default(),
-            project_versions: Vec::new(),
+            projects: resources::Policies::default(),
             project: None,
             replacements: BTreeMap::new(),
+            lists_kept: false,
             settling: Duration::ZERO,
             filter,
             page: Vec::new().into_iter(),
@@ -81,7 +84,7 @@ impl Pass {
 
     /// Like [`Self::next`], in the form of a preview.
     pub(crate) async fn preview(&mut self) -> Result<Option<Vec<ExpiredTags>>, RegistryError> {
-        let Some((repository, plan)) = self.next().await? else {
+        let Some((repository, mut plan)) = self.next().await? else {
             return Ok(None);
         };
         if let Some(awaited_source) = self.awaited_source(&repository)?
@@ -95,7 +98,14 @@ impl Pass {
             }]));
         }
         let postponed = Box::pin(self.postponed(&repository, &plan)).await?;
+        let kept = std::mem::take(&mut plan.kept);
         let mut messages = preview::messages(&self.document, &repository, plan);
+        messages.extend(preview::kept(
+            &self.global,
+            &self.projects,
+            &repository,
+            kept,
+        ));
         if postponed > 0 {
             messages.push(ExpiredTags {
                 repository,
@@ -145,8 +155,9 @@ impl Pass {
         if projects.documents().next().is_some() {
             projects.add_to(Arc::make_mut(&mut self.document));
         }
-        self.project_versions = projects.versions();
-        Ok(unix_ms().saturating_sub(projects.changed_at_unix_ms()) >= milliseconds(self.settling))
+        let age_ms = unix_ms().saturating_sub(projects.changed_at_unix_ms());
+        self.projects = projects;
+        Ok(age_ms >= milliseconds(self.settling))
     }
 
     fn has_rules(&self) -> Result<bool, RegistryError> {
@@ -161,15 +172,20 @@ impl Pass {
             || documents.any(|it| !it.retention.is_empty()))
     }
 
-    /// The next repository that has expired, undated or recently restored tags, and its plan.
+    /// The next repository whose plan has something to report, and that plan.
     pub(crate) async fn next(&mut self) -> Result<Option<(String, Plan)>, RegistryError> {
         while let Some(name) = self.next_repository().await? {
             if self.filter.as_ref().is_none_or(|glob| glob.matches(&name))
                 && self.enter(&name)?
                 && let Some(rule) = retention::rule_for(&self.document, &name)
             {
-                let plan = self.informed_plan(&name, &rule, Facts::default()).await?;
-                if !plan.expired.is_empty() || !plan.undated.is_empty() || plan.has_restores {
+                let facts = Facts {
+                    explains: self.lists_kept,
+                    ..Facts::default()
+                };
+                let plan = self.informed_plan(&name, &rule, facts).await?;
+                let listed = plan.expired.len() + plan.undated.len() + plan.kept.len();
+                if listed > 0 || plan.has_restores {
                     return Ok(Some((name, plan)));
                 }
             }
@@ -323,7 +339,7 @@ impl Policies {
                         removals,
                         run: totals.run,
                         requested: String::new(),
-                        project_versions: pass.project_versions.clone(),
+                        project_versions: pass.projects.versions(),
                     })
                     .await?;
                 totals.tags += removed.tags;

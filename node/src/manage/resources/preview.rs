@@ -6,7 +6,7 @@ use std::path::Path;
 use roadstead_cluster::policy::Immutability;
 use roadstead_cluster::resources::is_within;
 use roadstead_cluster::{read, retention};
-use roadstead_proto::rpc::policy::{DeniedImage, ExpiredTag, Policy};
+use roadstead_proto::rpc::policy::{DeniedImage, ExpiredTag, KeptTag, Policy};
 use tokio::task::yield_now;
 use tokio::time::Instant;
 
@@ -60,6 +60,8 @@ pub(crate) struct Effects {
     /// The tags and untagged images that retention would remove.
     pub(crate) removed: Sample<Removal>,
     pub(crate) removed_bytes: u64,
+    /// The tags that it would keep, each with its repository.
+    pub(crate) kept: Sample<(String, KeptTag)>,
     /// What would remain in the repositories that have a retention rule.
     pub(crate) kept_tags: u64,
     pub(crate) kept_bytes: u64,
@@ -136,12 +138,13 @@ impl Preview<'_> {
         !self.effects.is_partial
     }
 
-    /// Returns the repositories that would shrink, and the number of tags that they would lose.
+    /// Returns the repositories that retention reports on, and the number of tags that they would lose.
     async fn run_retention(
         &mut self,
         mut pass: Pass,
     ) -> Result<(BTreeSet<String>, u64), RegistryError> {
         let (mut shrinking, mut tags) = (BTreeSet::new(), 0);
+        pass.lists_kept = true;
         while self.has_time()
             && let Some(groups) = pass.preview().await?
         {
@@ -149,6 +152,9 @@ impl Preview<'_> {
                 self.effects.undated_tags += group.undated_tags;
                 self.effects.postponed += group.postponed;
                 self.effects.waiting += group.waiting;
+                for tag in group.kept {
+                    self.effects.kept.add((group.repository.clone(), tag));
+                }
                 for tag in group.tags {
                     tags += u64::from(!tag.tag.is_empty()) + tag.attached_tags.len() as u64;
                     self.effects.removed_bytes += tag.size;

@@ -215,6 +215,16 @@ fn claimed_by(rule: &ReplicationRule) -> Vec<String> {
     }
 }
 
+/// Returns whether a rule needs [`level::TAG_SELECTORS`]. An older node refuses even an empty key
+/// that it does not know.
+fn uses_selectors(name: &str, keys: &Settings) -> bool {
+    let written = serde_json::from_str::<Value>(&keys.json).unwrap_or_default();
+    ["except", "versions"]
+        .iter()
+        .any(|key| written.get(key).is_some())
+        || settings::rule(name, &keys.json).is_ok_and(|rule| rule.has_expressions())
+}
+
 /// Returns whether a repository has a manifest that the cache did not fetch.
 fn has_pushed(view: &dyn View, repository: &str) -> Result<bool, Fault> {
     let (manifests, mut from) = (keys::manifests(repository), Vec::new());
@@ -247,6 +257,15 @@ impl Handler for SettingsHandler {
             Kind::Webhook => self.check_webhook(context, name, &keys, current.and_then(keys_of))?,
             Kind::Upstream => self.check_upstream(context, name, &keys)?,
             _ => keys.waits_if_unverified = keys.is_push && self.has_data_directory,
+        }
+        if kind == Kind::ReplicationRule && uses_selectors(name, &keys) {
+            let (required, current) = (
+                level::TAG_SELECTORS,
+                context.resources.metadata.feature_level()?,
+            );
+            if current < required {
+                return Err(roadstead_cluster::Error::FeatureLevel { required, current }.into());
+            }
         }
         if kind == Kind::Upstream && current.is_none() {
             self.check_prefix(context, name)?;

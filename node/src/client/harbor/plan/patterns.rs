@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use roadstead_proto::selector::check_pattern;
 use roadstead_proto::{RepositoryGlob, Tag};
 
 use crate::client::harbor::limits::{ALTERNATIVE_BYTES_MAX, ALTERNATIVES_MAX, PATTERN_BYTES_MAX};
@@ -52,11 +53,46 @@ pub(super) fn within(project: &str, patterns: &[String]) -> Vec<String> {
 
 /// Returns patterns that match exactly the same tags, or `None` if there are none.
 pub(super) fn tags(pattern: &str) -> Option<Vec<String>> {
-    let patterns = expand(pattern)?.into_iter();
-    let patterns = patterns.map(|it| single_stars(it.trim_start_matches("**/")));
+    let Some(patterns) = expand(pattern) else {
+        let is_plain = pattern.len() <= ALTERNATIVE_BYTES_MAX && !pattern.contains('/');
+        let expression = format!("/^{}$/", expression(Some(pattern).filter(|_| is_plain)?)?);
+        return check_pattern(&expression).is_ok().then(|| vec![expression]);
+    };
+    let patterns = patterns
+        .into_iter()
+        .map(|it| single_stars(it.trim_start_matches("**/")));
     // A pattern that is no tag matches none in Harbor either.
     let is_tag = |it: &String| it.replace(['*', '?'], "a").parse::<Tag>().is_ok();
     Some(Vec::from_iter(BTreeSet::from_iter(patterns.filter(is_tag))))
+}
+
+/// Translates a tag pattern that globs cannot express to the body of a regular expression.
+fn expression(pattern: &str) -> Option<String> {
+    let literal = |character: char| regex::escape(&character.to_string());
+    let (mut body, mut characters) = (String::new(), pattern.chars());
+    while let Some(character) = characters.next() {
+        let rest = characters.as_str();
+        body += &match character {
+            '*' => ".*".to_owned(),
+            '?' => ".".to_owned(),
+            '\\' => literal(characters.next()?),
+            '[' => {
+                let (_, tail) = class(rest.strip_prefix('^').unwrap_or(rest))?;
+                characters = tail.chars();
+                format!("[{}", &rest[..rest.len() - tail.len()])
+            }
+            // An escaped comma or brace would end an alternative here, but not in Harbor.
+            '{' if rest.contains('\\') => return None,
+            '{' => {
+                let (options, tail) = alternatives(rest)?;
+                characters = tail.chars();
+                let options: Option<Vec<_>> = options.iter().map(|it| expression(it)).collect();
+                format!("({})", options?.join("|"))
+            }
+            other => literal(other),
+        };
+    }
+    Some(body)
 }
 
 /// Returns patterns that match exactly the same repositories, or `None` if there are none.
@@ -174,10 +210,13 @@ mod tests {
             ("*-rc", Some("*-rc")),
             ("{a, b}", Some("a")),
             ("a,b", Some("")),
-            ("[^v]*", None),
+            ("[^v]*", Some("/^[^v].*$/")),
+            ("{v,r[^a-c]}.?", Some(r"/^(v|r[^a-c])\..$/")),
+            ("[!v]*", None),
+            ("[^v]/*", None),
             ("{a,b", None),
-            ("a\\*", None),
-            ("[0-9][0-9][0-9]", None),
+            ("a\\.*", Some(r"/^a\..*$/")),
+            ("[0-9][0-9][0-9]", Some("/^[0-9][0-9][0-9]$/")),
         ] {
             assert_eq!(
                 tags(pattern).map(|it| it.join(" ")).as_deref(),

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::patterns::{Selection, within};
 use super::{Planner, Topic};
 use crate::client::harbor::settings::{ProjectSettings, Retention, Rule, Selector};
+use crate::config::policy_document::prune;
 
 /// What one of Harbor's rules keeps of its selection.
 enum Keep {
@@ -80,8 +81,7 @@ impl Planner<'_> {
         if settings.project.is_proxy_cache() || retention.rules.is_empty() {
             return Vec::new();
         }
-        // The tags that some rule may remove, and the rules with the tags that each cannot keep.
-        let (mut removable, mut rules) = (Vec::new(), Vec::new());
+        let (mut removes_tags, mut rules) = (false, Vec::new());
         for (index, rule) in retention.rules.iter().enumerate() {
             let subject = format!("retention rule {} of project {name}", index + 1);
             if rule.disabled {
@@ -97,7 +97,7 @@ impl Planner<'_> {
                 tags = Selection::Unknown;
             }
             let nothing = Selection::Only(Vec::new());
-            let is_known = repositories != Selection::Unknown && matches!(tags, Selection::Only(_));
+            let is_known = repositories != Selection::Unknown && tags != Selection::Unknown;
             let (keep, is_removing) = match keep(rule) {
                 _ if repositories == nothing || tags == nothing => continue,
                 Keep::Nothing => continue,
@@ -126,23 +126,23 @@ impl Planner<'_> {
             };
             // Harbor's retention never touches ChartMuseum.
             exclude.extend((!settings.charts.is_empty()).then(|| format!("{name}/charts/**")));
-            let (tags, spared) = match tags {
+            let (tags, except) = match tags {
                 Selection::Only(patterns) => (patterns, Vec::new()),
                 Selection::Except(patterns) => (Vec::new(), patterns),
                 Selection::Unknown => (Vec::new(), Vec::new()),
             };
-            removable.extend(tags.iter().filter(|_| is_removing).cloned());
-            let rule = json!({ "repositories": repositories, "exclude": exclude, "tags": tags, "keep": keep });
-            rules.push((rule, spared));
+            removes_tags |= is_removing;
+            let mut rule = json!({ "repositories": repositories, "exclude": exclude, "tags": tags, "except": except, "keep": keep });
+            // A rule for all tags must not have an empty `tags`.
+            prune(&mut rule);
+            rules.push(rule);
         }
         let subject = format!("project {name}");
-        if removable.is_empty() {
+        if !removes_tags {
             let advice = "No retention rule of these projects can be translated to one that removes a tag, so they keep everything. Write new rules.";
             self.note(Topic::LeftOut, advice, subject);
             return Vec::new();
         }
-        // A rule for "all but `pr-*`" has nothing to protect if the others remove only `pr-*`.
-        rules.retain(|(_, spared)| !removable.iter().all(|it| spared.contains(it)));
         let advice = "Retention is switched off. After the rules, run `roadstead retention preview --policy preview/PROJECT.yaml`, then uncomment the project's `retention` in rules/projects.yaml and apply that file again. Untagged images stay, and so do tags that no rule selects.";
         self.note(Topic::Difference, advice, &subject);
         if self.source.quotas.get(&settings.project.id) > Some(&0) {
@@ -153,6 +153,6 @@ impl Planner<'_> {
             let advice = "Harbor runs the retention of these projects only by hand. Once applied here, it runs by itself.";
             self.note(Topic::Difference, advice, subject);
         }
-        rules.into_iter().map(|it| it.0).collect()
+        rules
     }
 }

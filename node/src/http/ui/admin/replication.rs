@@ -38,6 +38,8 @@ const RULE: &[Field] = &[
         .hint("Names or patterns at the source, such as `shop/**`. `**` is all of them")
         .required(),
     Field::new("tags", "Tags", Input::List).hint("Such as `v*`. Leave it empty for every tag"),
+    Field::new("except", "Except these tags", Input::List),
+    Field::new("versions", "Only these versions", Input::Text).hint("Such as `>=1.20 <2`"),
     Field::new("targetprefix", "Prefix at the target", Input::Text)
         .hint("Such as `west`. Leave it empty to keep the names"),
 ];

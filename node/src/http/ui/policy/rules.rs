@@ -1,10 +1,11 @@
 //! The kinds of rule that have a form. A form changes one rule, and leaves all others as stored.
 
 use roadstead_proto::rpc::policy::{ImmutabilityRule, Policy, RetentionRule, VulnerabilityRule};
+use roadstead_proto::selector::TagSelector;
 use serde_json::{Value, json};
 
 use crate::base::format::{count, duration};
-use crate::config::policy_document::{exceptions, show_expiry, to_json};
+use crate::config::policy_document::{exceptions, reasons, show_expiry, to_json};
 use crate::config::resources::policy_from_text;
 use crate::content::gate_rules::words::{self, patterns};
 use crate::http::ui::fields::{self, Field, Input};
@@ -13,15 +14,31 @@ use crate::http::ui::{Visit, WebError};
 /// The usual names of releases, which a new retention rule keeps.
 const RELEASE_TAGS: [&str; 4] = ["v*", "*.*.*", "latest", "stable"];
 
-const REPOSITORIES: Field = Field::new("repositories", "Repositories", Input::List)
+pub(super) const REPOSITORIES: Field = Field::new("repositories", "Repositories", Input::List)
     .hint("Names or patterns. `shop/**` is every repository below `shop`")
     .required();
+
+const VERSIONS: Field =
+    Field::new("versions", "Only these versions", Input::Text).hint("Such as `>=1.20 <2`");
 
 const RETENTION: &[Field] = &[
     REPOSITORIES,
     Field::new("tags", "Only these tags", Input::List)
-        .hint("Such as `build-*`. Leave it empty to apply the rule to every tag"),
+        .hint("Such as `build-*` or `/^pr-\\d+$/`. Leave it empty to apply the rule to every tag"),
+    Field::new("except", "Except these tags", Input::List),
+    VERSIONS,
     Field::new("keep.last", "Keep the newest", Input::Number).hint("In each repository"),
+    Field::new(
+        "keep.order",
+        "Newest by",
+        Input::Choice(&[("", "Push time"), ("version", "Version")]),
+    ),
+    Field::new("keep.per", "Counted for", Input::Choice(GROUPS)),
+    Field::new(
+        "keep.groups",
+        "Only of this many versions or groups",
+        Input::Number,
+    ),
     Field::new(
         "keep.count",
         "Counted in",
@@ -44,12 +61,20 @@ const RETENTION: &[Field] = &[
         .hint("The time without a tag or a pull"),
 ];
 
+const GROUPS: &[(&str, &str)] = &[
+    ("", "The whole repository"),
+    ("major", "Each major version"),
+    ("minor", "Each minor version"),
+    ("group", "Each group that the expression captures"),
+];
+
 const IMMUTABILITY: &[Field] = &[
     REPOSITORIES,
     Field::new("tags", "Protected tags", Input::List)
         .hint("Names or patterns, such as `v*`")
         .required(),
     Field::new("except", "Except these tags", Input::List).hint("Such as `*-rc*`"),
+    VERSIONS,
 ];
 
 const SEVERITIES: &[(&str, &str)] = &[
@@ -128,17 +153,15 @@ impl Section {
         }
     }
 
-    /// Returns the rule that a new form suggests.
-    pub(super) fn suggestion(self, repositories: &str) -> Value {
-        let mut rule = match self {
+    /// Returns the rule that a new form suggests, without its repositories.
+    pub(super) fn suggestion(self) -> Value {
+        match self {
             Self::Retention => {
                 json!({ "keep": { "last": 20, "count": "images", "tags": RELEASE_TAGS } })
             }
             Self::Immutability => json!({ "tags": ["v*"] }),
             Self::Vulnerabilities => json!({ "deny": "critical" }),
-        };
-        rule["repositories"] = json!([repositories]);
-        rule
+        }
     }
 
     pub(super) fn stored(self, policy: &Policy, index: usize) -> Option<Value> {
@@ -169,10 +192,15 @@ impl Section {
     }
 
     /// Applies the submitted form to a rule. Returns a policy that has only the result.
-    pub(super) fn read(self, visit: &Visit<'_>, mut rule: Value) -> Result<Policy, WebError> {
-        fields::read(visit, self.fields(), &mut rule)?;
+    pub(super) fn read(
+        self,
+        visit: &Visit<'_>,
+        shown: &[Field],
+        mut rule: Value,
+    ) -> Result<Policy, WebError> {
+        fields::read(visit, shown, &mut rule)?;
         if let Some(keep) = rule.get_mut("keep").and_then(Value::as_object_mut)
-            && !keep.contains_key("last")
+            && (!keep.contains_key("last") || keep.contains_key("order"))
         {
             keep.remove("count");
         }
@@ -181,7 +209,7 @@ impl Section {
             return Err(WebError::BadRequest(message.to_owned()));
         }
         let read = policy_from_text(&json!({ self.key(): [rule] }).to_string());
-        let (policy, _) = read.map_err(|error| fields::refusal(self.fields(), &error))?;
+        let (policy, _) = read.map_err(|error| fields::refusal(shown, &error))?;
         Ok(policy)
     }
 
@@ -206,9 +234,15 @@ fn period(milliseconds: u64) -> Option<String> {
 }
 
 fn retention(rule: &RetentionRule) -> String {
-    let unit = if rule.counts_images { "image" } else { "tag" };
+    let (first, unit) = match (rule.orders_by_version, rule.counts_images) {
+        (true, _) => ("highest", "version"),
+        (false, true) => ("newest", "image"),
+        (false, false) => ("newest", "tag"),
+    };
+    let last = count(rule.keep_last.into(), unit);
+    let groups = reasons::grouping(rule).map_or(String::new(), |it| format!(" of {it}"));
     let kept = [
-        (rule.keep_last > 0).then(|| format!("the newest {}", count(rule.keep_last.into(), unit))),
+        (rule.keep_last > 0).then(|| format!("the {first} {last}{groups}")),
         (!rule.keep_tags.is_empty()).then(|| format!("the tags {}", patterns(&rule.keep_tags))),
         period(rule.keep_pushed_within_ms).map(|it| format!("what was pushed within {it}")),
         period(rule.keep_pulled_within_ms).map(|it| format!("what was pulled within {it}")),
@@ -219,22 +253,40 @@ fn retention(rule: &RetentionRule) -> String {
         (false, true) => None,
         (false, false) => Some(format!("keep {kept}")),
     };
-    let tags = tags.map(|text| match rule.tags.as_slice() {
-        [] => text,
-        selected => format!("among the tags {}, {text}", patterns(selected)),
+    let tags = tags.map(|text| match rule.selector() {
+        selector if selector.is_empty() => text,
+        selector => format!("among {}{}, {text}", selected(selector), excepted(selector)),
     });
     let untagged = period(rule.untagged_ms).map(|it| format!("remove untagged images after {it}"));
     let parts = Vec::from_iter(tags.into_iter().chain(untagged)).join("; ");
     format!("in {}, {parts}", patterns(&rule.repositories))
 }
 
-fn immutability(rule: &ImmutabilityRule) -> String {
-    let (repositories, tags) = (patterns(&rule.repositories), patterns(&rule.tags));
-    let exceptions = match rule.except.as_slice() {
+fn selected(selector: TagSelector<'_>) -> String {
+    let tags = match selector.tags {
+        [] => "all tags".to_owned(),
+        tags => format!("the tags {}", patterns(tags)),
+    };
+    match selector.versions {
+        "" => tags,
+        range => format!("{tags} of the versions `{range}`"),
+    }
+}
+
+fn excepted(selector: TagSelector<'_>) -> String {
+    match selector.except {
         [] => String::new(),
         tags => format!(", except {}", patterns(tags)),
-    };
-    format!("in {repositories}, the tags {tags} are immutable{exceptions}")
+    }
+}
+
+fn immutability(rule: &ImmutabilityRule) -> String {
+    let (repositories, selector) = (patterns(&rule.repositories), rule.selector());
+    format!(
+        "in {repositories}, {} are immutable{}",
+        selected(selector),
+        excepted(selector)
+    )
 }
 
 fn vulnerability(rule: &VulnerabilityRule) -> String {
