@@ -352,7 +352,7 @@ class Settings(PlanTest):
             "excluded": ([retain("latestPushedK", 1, "!team/**", "pr-*")], {"app:pr-1"}),
             "pulled": ([newest, retain("latestPulledN", 1, "team/**")], {"app:v1", "app:pr-1", "app:pr-2"}),
             "but-pr": ([retain("always", tags="!pr-*"), retain("latestPushedK", 1, tags="pr-*")], {"app:pr-1", "team/app:pr-1"}),
-            "but-v": ([newest, retain("latestPushedK", 2, tags="!v*")], {"app:v1", "team/app:v1"}),
+            "but-v": ([newest, retain("latestPushedK", 2, tags="!v*")], {"app:v1", "app:pr-1", "team/app:v1", "team/app:pr-1"}),
             "class": ([retain("latestPushedK", 1, tags="[^v]r-*")], {"app:pr-1", "team/app:pr-1"}),
             "odd": ([newest, retain("always", repositories="[^a]*")], set()),
             "recent": ([newest, retain("nDaysSinceLastPush", 1, "app"), retain("nDaysSinceLastPull", 1, "team/*")], set()),

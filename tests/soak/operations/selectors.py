@@ -25,7 +25,7 @@ def retain_by_version(world: World, rng: random.Random) -> str | None:
         "retention": [{"repositories": [repository], "keep": keep, **rng.choice(SELECTORS)}],
         "immutability": [{"repositories": [repository], "tags": [r"/^v\d*7\.\d+$/"], "versions": ">=20"}],
     }
-    earlier = world.ledger.books[site.name].policy
+    earlier = world.ledger.books[site.name].policy or {"retention": []}
     preview(world, site, policy)
     apply(world, site, policy)
     listed = site.json("retention", "preview", "--repository", repository)

@@ -59,12 +59,11 @@ fn a_rule_copies_an_expired_version_again_only_when_it_has_a_slot() {
 #[test]
 fn a_bundle_has_what_is_selected_and_what_the_receiver_would_keep() {
     let (sender, receiver) = (site(), site());
-    put_all(
-        &sender,
-        "app",
-        "0.9.0 1.8.0 1.9.1 1.9.3 2.0.0 2.1.0 2.1 latest",
-    );
-    put_all(&receiver, "app", "1.9.2");
+    let names = "1.9.2 0.9.0 1.8.0 1.9.1 1.9.3 2.0.0 2.1.0 2.1 latest";
+    for (tag, seed) in names.split(' ').zip(1..) {
+        sender.repository("app").push_image(tag, seed);
+    }
+    receiver.repository("app").push_image("1.9.2", 1);
     apply_policy(&receiver, PER_MINOR);
     let inventory = bundle(&receiver, &["inventory"])["inventory"].take();
     let inventory = inventory.as_str().unwrap();

@@ -1,7 +1,7 @@
 //! Expressions and versions in policies, retention by version and group, and the reasons of a preview.
 
 use roadstead_tests::cli::run_cli;
-use roadstead_tests::{Group, Registry, Repository};
+use roadstead_tests::{Group, Registry, Repository, Setup};
 use serde_json::{Value, json};
 
 use super::scenario::{apply, cli, file, json, manifest, push, start, tags};
@@ -14,6 +14,12 @@ pub(crate) fn example(text: &str) -> &'static str {
         .split("```yaml\n")
         .flat_map(|it| it.split("```").next());
     blocks.find(|it| it.contains(text)).expect("an example")
+}
+
+/// Projects need an `access` section.
+fn with_projects(setup: Setup) -> Setup {
+    let rules = "rules: [{repositories: ['**'], anonymous: true, actions: [push]}]";
+    setup.with("access", rules)
 }
 
 fn push_all(repository: &Repository, names: &str) {
@@ -100,13 +106,13 @@ fn only_final_releases_are_immutable() {
 
 #[test]
 fn the_preview_names_the_rule_that_keeps_each_tag() {
-    let registry = start(
-        "immutability: [{repositories: ['**'], tags: [stable]}]
+    let registry = Registry::start(with_projects(Setup::default()));
+    let policy = "immutability: [{repositories: ['**'], tags: [stable]}]
 retention:
   - {repositories: [other], keep: {last: 1}}
   - {repositories: ['**'], except: [latest], keep: {last: 1, order: version, per: minor}}
-  - {repositories: ['**'], versions: '<1.1', keep: {tags: ['/^.*0$/']}}",
-    );
+  - {repositories: ['**'], versions: '<1.1', keep: {tags: ['/^.*0$/']}}";
+    apply(&registry, policy).expect_exit(0);
     push_all(
         &registry.repository("shop/web"),
         "1.0.0 1.0.1 1.0.2 1.0.3 stable latest main",
@@ -196,7 +202,7 @@ pub(crate) fn at_level_6(group: &mut Group) -> Registry {
 
 #[test]
 fn selectors_wait_for_feature_level_7() {
-    let mut group = Group::prepare_each(1, |_, setup| setup);
+    let mut group = Group::prepare_each(1, |_, setup| with_projects(setup));
     let mut registry = at_level_6(&mut group);
     let retention = |keys: &str| format!("retention: [{{repositories: [a/**], {keys}}}]");
     let rule = |keys: &str| {
