@@ -56,6 +56,7 @@ pub mod limits;
 pub mod notices;
 pub mod policy;
 pub mod project_events;
+pub mod pushes;
 pub mod read;
 pub mod removed;
 pub mod resources;

@@ -15,6 +15,7 @@ mod descriptions;
 mod exports;
 mod fields;
 mod gate;
+mod pushes;
 mod resources;
 mod responses;
 mod rows;

@@ -15,6 +15,7 @@ pub(crate) mod enforcement;
 mod error;
 pub(crate) mod explanation;
 mod external;
+mod finishing;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;
 mod guessing;
@@ -48,7 +49,7 @@ mod upkeep;
 mod users;
 pub(crate) mod web_login;
 
-pub(crate) use authenticator::{Authenticator, Challenge};
+pub(crate) use authenticator::{Authenticator, Challenge, Purpose};
 pub(crate) use backend::Backend;
 pub(crate) use clients::{ClientAddress, Clients};
 pub(crate) use credentials::Credentials;

@@ -13,6 +13,7 @@ mod cache;
 mod cluster;
 mod collection;
 mod contexts;
+mod credential_provider;
 mod denied;
 mod doctor;
 mod examples;
@@ -191,6 +192,8 @@ enum Command {
         /// Configuration file that the node was started with.
         config: Option<PathBuf>,
     },
+    /// Let the kubelet pull images with each pod's service account token.
+    CredentialProvider(credential_provider::Arguments),
     /// Print an htpasswd entry for the password on standard input.
     Htpasswd {
         /// User name.
@@ -294,6 +297,9 @@ fn dispatch(arguments: Vec<OsString>) -> ExitCode {
         Command::Doctor(arguments) => remote::run(doctor::run(arguments)),
         Command::Verify(arguments) => remote::run(verify::run(arguments)),
         Command::Health { config } => remote::run(health::run(config)),
+        Command::CredentialProvider(arguments) => {
+            remote::exit_code(credential_provider::run(&arguments))
+        }
         Command::Htpasswd { user } => remote::exit_code(htpasswd::run(&user)),
         Command::Version => write_line(
             io::stdout(),

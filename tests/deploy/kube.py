@@ -13,7 +13,7 @@ import threading
 from pathlib import Path
 
 from engine import docker
-from harness import directory, run, shared, tool
+from harness import BINARY, DEPLOY, directory, run, shared, tool
 from kit.waiting import wait_for
 
 # The two ends of the link between the test and the node. Pods reach the test's servers at HOST.
@@ -21,6 +21,8 @@ HOST, NODE = "10.243.0.1", "10.243.0.2"
 # The node's address in the network of the pods, where the API server and DNS listen.
 ADDRESS = "10.244.0.1"
 TOKEN = "test-token"
+# The registry for which the kubelet runs `roadstead credential-provider`.
+SECRETLESS = f"{HOST}:5110"
 # DNS caches the names in these namespaces for 30 seconds, as many clusters do. The others save that time.
 CACHED_NAMESPACES = ("cached-scale", "cached-delete", "cached-uninstall", "cached-versions")
 PROGRAMS = {
@@ -34,6 +36,7 @@ class Cluster:
         self.home = directory()
         self.kubeconfig = self.home / "kubeconfig"
         self.images = set()
+        self._install_provider()
         self._start()
         self.ca = (self.home / "ca.pem").read_text()
         self.tls = ssl.create_default_context(cadata=self.ca)
@@ -45,6 +48,13 @@ class Cluster:
             wait_for("the controllers", lambda: self.get("/api/v1/namespaces/default/serviceaccounts/default"))
         except AssertionError as error:
             raise AssertionError(f"{error}\n{run('tail', '--lines=5', *self.home.glob('log/*.log'))}") from None
+
+    def _install_provider(self) -> None:
+        providers = self.home / "providers"
+        providers.mkdir()
+        (providers / "roadstead").symlink_to(BINARY.resolve())
+        settings = (DEPLOY / "credential-provider/kubelet.yaml").read_text()
+        (providers / "kubelet.yaml").write_text(settings.replace("registry.example.com", SECRETLESS))
 
     def _start(self):
         # The distribution's containerd and iptables come first, because conda's environments bundle others.

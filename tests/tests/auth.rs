@@ -11,6 +11,7 @@ pub(crate) mod fixture;
 mod leavers;
 mod lifecycle;
 mod limits;
+mod long_pushes;
 pub(crate) mod members;
 mod offline_provider;
 mod ollama;

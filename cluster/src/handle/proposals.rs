@@ -220,6 +220,7 @@ fn needs_origin(action: &Action) -> bool {
         | Action::AdvanceCursors(_)
         | Action::RecordPulls(_)
         | Action::RecordUse(_)
+        | Action::RecordPush(_)
         | Action::BackfillUsage(_)
         | Action::RecordSighting(_)
         | Action::AdvanceImport(_)

@@ -133,6 +133,9 @@ fn dispatch<V: View + ?Sized>(
         Action::RevokeRobot(revoke) => robot::revoke(transaction, revoke),
         Action::PublishSigningKey(publish) => signing_key::publish(transaction, publish),
         Action::RecordUse(used) => super::last_use::record(transaction, moment, used),
+        Action::ChangeAccount(change) if super::pushes::is_revocation(transaction, change)? => {
+            Ok(super::pushes::revoke(transaction, moment, &change.user))
+        }
         Action::ChangeAccount(change) => accounts::change(transaction, change),
         Action::ChangeResources(change) => {
             super::resources::change::apply(transaction, moment, change)
@@ -164,6 +167,7 @@ fn dispatch<V: View + ?Sized>(
         Action::SetPolicy(document) => policy::set(transaction, moment, document),
         Action::RecordSighting(sighting) => super::sightings::record(transaction, sighting),
         Action::RecordRefusal(record) => manifest::record_refusal(transaction, record),
+        Action::RecordPush(push) => super::pushes::record(transaction, moment, push),
         Action::RecordPulls(pulls) => activity::record_pulls(transaction, moment, pulls),
         Action::ApplyRetention(plan) => retention::apply(transaction, moment, plan),
         Action::BackfillUsage(_) => usage::backfill::step(transaction),

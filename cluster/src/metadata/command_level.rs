@@ -21,6 +21,7 @@ pub(crate) fn required_by(action: &Action) -> u64 {
         Action::ChangeResources(it) if it.changes.iter().any(uses_selectors) => {
             level::TAG_SELECTORS
         }
+        Action::RecordPush(_) => level::BEGUN_PUSHES,
         Action::RecordRefusal(_) => level::UPSTREAM_REFUSALS,
         _ => level::BASE,
     }

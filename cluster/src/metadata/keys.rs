@@ -13,6 +13,7 @@ pub mod import;
 pub(crate) mod in_use;
 pub mod policy;
 pub(crate) mod project_events;
+pub(crate) mod pushes;
 pub(crate) mod resources;
 pub(crate) mod restore;
 pub(crate) mod scans;

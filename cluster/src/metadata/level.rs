@@ -77,6 +77,8 @@ pub(super) const CHOSEN_STEPS: u64 = 6;
 
 /// Deletions have rows, manifests the time of their last push, and damage and pulls are counted.
 pub const DELETED_ROWS: u64 = 7;
+/// The pushes that ID tokens have begun are recorded, and a workload can be revoked.
+pub const BEGUN_PUSHES: u64 = 7;
 /// A verdict has a grace period for the end of life of its operating system.
 pub const END_OF_LIFE_GRACE: u64 = 7;
 /// An account stores what its OpenID Connect provider last said, and an encrypted refresh token.

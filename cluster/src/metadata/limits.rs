@@ -230,3 +230,9 @@ pub(super) const CLOCK_AHEAD_MAX_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// Events that are searched for the changes since a position. After more, everything is compared.
 pub(super) const EVENTS_SINCE_POSITION_MAX: u64 = 10_000;
+
+/// Time after its expiry for which a workload's ID token can finish the pushes that it has begun.
+pub const FINISHING_MS: u64 = 6 * 3_600_000;
+
+/// Outdated rows of such pushes that each new one removes.
+pub(super) const PUSHES_SWEPT_MAX: usize = 4;

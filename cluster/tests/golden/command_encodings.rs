@@ -121,6 +121,7 @@ fn commands_keep_their_encoding() {
             3a00420b0a016722060a01641201754a0177
         RecordComparison fa33120a0163120d08011002180320042805320165
         RecordRefusal e24e090a016112016d1a0172
+        RecordPush a251090a017410ac021a0161
     "#]]
     .assert_eq(&lines);
 }

@@ -81,10 +81,11 @@ fn sample_index(action: &Action) -> usize {
         Action::CopyAccounts(_) => 69,
         Action::RecordComparison(_) => 70,
         Action::RecordRefusal(_) => 71,
+        Action::RecordPush(_) => 72,
     }
 }
 
-const ACTIONS: usize = 72;
+const ACTIONS: usize = 73;
 
 pub(super) fn owner() -> Option<Owner> {
     Some(Owner { node: 3, boot: 5 })
@@ -492,6 +493,7 @@ pub(super) fn samples() -> Vec<Action> {
         ],
         crate::golden::exports::actions(),
         vec![crate::golden::gate::refusal()],
+        vec![crate::golden::pushes::record("t", 300)],
     ]
     .concat()
 }

@@ -245,7 +245,7 @@ impl Gateway {
         let peer = head.extensions.get::<Peer>();
         let certificate = peer.and_then(|peer| peer.certificate.as_ref());
         let principal = authenticator
-            .authenticate(&credentials, certificate, self.client(head), intent)
+            .authenticate(&credentials, certificate, self.client(head), intent.into())
             .await?;
         match principal.name() {
             Some(_) => Ok(principal),

@@ -2,6 +2,7 @@
 
 use roadstead_cluster::Metadata;
 use roadstead_cluster::metadata::accounts;
+use roadstead_cluster::metadata::pushes::WORKLOAD_PREFIX;
 use roadstead_cluster::resources::Snapshot;
 use roadstead_proto::rpc::admin::users_server::Users;
 use roadstead_proto::rpc::admin::{
@@ -82,7 +83,10 @@ impl Users for Service {
             return Ok(Response::new(RevokeUserCredentialsResponse {}));
         }
         audit::arguments(format!("user={name}"));
-        let subject = self.account(&name).await?.subject;
+        let subject = match name.starts_with(WORKLOAD_PREFIX) {
+            true => String::new(),
+            false => self.account(&name).await?.subject,
+        };
         let names = if subject.is_empty() || request.only_this_name {
             vec![name]
         } else {

@@ -4,12 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jsonwebtoken::dangerous::insecure_decode_claims;
 use roadstead_cluster::Metadata;
 use roadstead_cluster::metadata::level;
-use serde_json::Value;
 
 use super::accounts::{Accounts, Agent, Holder, Kind};
+use super::finishing::IdToken;
 use super::issuer::Issuer;
 use super::passwords::Passwords;
 use super::principal::{Identity, Proof};
@@ -42,6 +41,26 @@ pub(crate) enum Challenge<'a> {
     },
     /// A Bearer challenge that points to this registry's token endpoint.
     BuiltIn,
+}
+
+/// What a request is for. Some requests are admitted with credentials that others are not.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Purpose<'a> {
+    pub(crate) intent: Intent,
+    /// Its repositories, if it does nothing but pull. See [`Authenticator::fallback`].
+    pub(crate) pulled: &'a [&'a str],
+    /// Its repositories, if it can be a step of a push, which an expired ID token may finish.
+    pub(crate) pushed: &'a [&'a str],
+}
+
+impl From<Intent> for Purpose<'_> {
+    fn from(intent: Intent) -> Self {
+        Self {
+            intent,
+            pulled: &[],
+            pushed: &[],
+        }
+    }
 }
 
 pub(crate) struct Authenticator {
@@ -205,9 +224,9 @@ impl Authenticator {
         credentials: &Credentials<'_>,
         certificate: Option<&PeerIdentity>,
         client: ClientAddress,
-        intent: Intent,
+        Purpose { intent, pushed, .. }: Purpose<'_>,
     ) -> Result<Principal, AuthError> {
-        let (principal, token) = match (&self.backend, credentials) {
+        let (mut principal, token) = match (&self.backend, credentials) {
             (Backend::Rules { .. }, Credentials::None) => {
                 self.catch_up(intent).await?;
                 (self.by_certificate(certificate), None)
@@ -244,6 +263,9 @@ impl Authenticator {
                 return Err(AuthError::InvalidCredentials);
             }
         };
+        if principal.has_expired() {
+            Box::pin(principal.limit_to_pushes(&self.metadata, pushed)).await?;
+        }
         self.check_withheld(&principal)?;
         Ok(Principal { token, ..principal })
     }
@@ -364,7 +386,7 @@ impl Authenticator {
             let user = workload?;
             let proof = Proof::Workload {
                 stamp: accounts.users.workload_stamp(&user.name).map(str::to_owned),
-                expires_at: expiry(password),
+                id_token: Some(IdToken::of(password).ok_or(UNTRUSTED)?),
             };
             return Ok(self.user(user, proof));
         }
@@ -423,7 +445,7 @@ impl Authenticator {
                 user,
                 Proof::Workload {
                     stamp: None,
-                    expires_at: None,
+                    id_token: claims.id_token.clone(),
                 },
             ));
         }
@@ -448,11 +470,4 @@ impl Authenticator {
             None => self.principal(Identity::Anonymous, Proof::None),
         }
     }
-}
-
-/// The `exp` claim of a token that was already verified.
-fn expiry(token: &[u8]) -> Option<u64> {
-    let token = str::from_utf8(token).ok()?.trim_ascii();
-    let claims: Value = insecure_decode_claims(token).ok()?;
-    Some(claims["exp"].as_f64()? as u64)
 }

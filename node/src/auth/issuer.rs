@@ -100,11 +100,11 @@ impl Issuer {
         let mut lifetime = self.lifetime.as_secs();
         // Other credentials are checked again whenever the token is used.
         if let Proof::Workload {
-            expires_at: Some(expires_at),
+            id_token: Some(id_token),
             ..
-        } = principal.proof
+        } = &principal.proof
         {
-            lifetime = lifetime.min(expires_at.saturating_sub(now));
+            lifetime = lifetime.min(id_token.seconds_left(now));
         }
         let mut claims = json!({
             "iss": SERVICE,
@@ -122,7 +122,8 @@ impl Issuer {
                 claims["roadstead_credential"] = json!(principal.credential());
             }
             (Proof::Password { stamp }, _) => claims["roadstead_stamp"] = json!(stamp),
-            (Proof::Workload { stamp, .. }, Identity::User(user)) => {
+            (Proof::Workload { stamp, id_token }, Identity::User(user)) => {
+                claims["roadstead_id_token"] = json!(id_token);
                 claims["roadstead_stamp"] = json!(stamp);
                 claims["roadstead_groups"] = json!(user.groups);
             }

@@ -10,6 +10,7 @@ use roadstead_proto::rpc::resources::Kind;
 use super::AuthError;
 use super::accounts::Login;
 use super::credentials::is_user_name;
+use super::finishing::IdToken;
 use super::robots::Robot;
 use super::token::Claims;
 use crate::config::{Action, Grant, ROBOT_PREFIX, Role, Rules};
@@ -76,8 +77,8 @@ pub(super) enum Proof {
     RobotSecret(String),
     Workload {
         stamp: Option<String>,
-        /// In seconds since 1970.
-        expires_at: Option<u64>,
+        /// `None` in a registry token that release 0.6 issued.
+        id_token: Option<IdToken>,
     },
     ExternalToken,
     /// The admin API's entrance vouches for a caller without credentials.

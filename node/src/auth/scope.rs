@@ -47,6 +47,10 @@ impl Scope {
         self.class == class || self.class.is_empty() && class == "image"
     }
 
+    pub(crate) fn repository(&self) -> Option<&str> {
+        (self.kind == "repository").then_some(&self.name)
+    }
+
     /// Returns the repository of a scope that asks for nothing but its pulls.
     pub(crate) fn only_pulled(&self) -> Option<&str> {
         let is_pull = self.kind == "repository" && self.actions.iter().all(|it| it == "pull");

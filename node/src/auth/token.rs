@@ -8,6 +8,7 @@ use serde::{Deserialize, Deserializer};
 use sha2::{Digest, Sha256};
 
 use super::cache::{Cache, Fingerprint};
+use super::finishing::IdToken;
 use super::limits::{CACHED_SCOPES_MAX, CLOCK_SKEW_SECONDS};
 use super::{AuthError, Scope};
 
@@ -31,6 +32,9 @@ pub(super) struct Claims {
     /// The version of the password or of the workload settings that obtained the token.
     #[serde(rename = "roadstead_stamp")]
     pub(super) stamp: Option<String>,
+    /// The ID token of a workload that obtained the token.
+    #[serde(rename = "roadstead_id_token")]
+    pub(super) id_token: Option<IdToken>,
     /// The `kid` header.
     #[serde(skip)]
     pub(super) key_id: String,

@@ -158,6 +158,7 @@ import finalize
 import harbor https://harbor.example.com --username admin --password-stdin --plan harbor/
 export /var/lib/distribution
 health /etc/roadstead/config.yml
+credential-provider --host registry.example.com < request.json
 htpasswd alice < password.txt >> /etc/roadstead/htpasswd
 version
 completions bash > /etc/bash_completion.d/roadstead";

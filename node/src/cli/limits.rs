@@ -95,3 +95,6 @@ pub(super) const IN_USE_RESPONSE_BYTES_MAX: usize = 128 << 20;
 
 /// Images of a bundle that are listed by name although the receiver's retention skips them.
 pub(super) const EXPIRED_ROWS_MAX: u64 = 20;
+
+/// Bytes in a request of the kubelet to `credential-provider`, which can include annotations.
+pub(super) const PROVIDER_REQUEST_BYTES_MAX: u64 = 1 << 20;

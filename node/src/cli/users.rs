@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use console::Term;
+use roadstead_cluster::metadata::pushes::WORKLOAD_PREFIX;
 use roadstead_cluster::milliseconds;
 use roadstead_proto::rpc::admin::credentials_client::CredentialsClient;
 use roadstead_proto::rpc::admin::sessions_client::SessionsClient;
@@ -174,7 +175,10 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 _ => {}
             }
             let document = json!({ "name": name, "token_id": null, "is_revoked": true });
-            let text = format!("all sessions and personal tokens of {name} revoked");
+            let text = match name.starts_with(WORKLOAD_PREFIX) {
+                true => format!("the ID tokens of {name} can finish no push after their expiry"),
+                false => format!("all sessions and personal tokens of {name} revoked"),
+            };
             print_with_robots(options.output, document, text, &robots)
         }
         Command::Revoke {
@@ -276,9 +280,30 @@ async fn list_all(node: &Node) -> Result<Vec<User>, CliError> {
     Ok(users)
 }
 
+/// Workloads have no accounts to list. A name that ends with a colon stands for all that begin with it.
+async fn revoke_workloads(node: &Node, prefix: &str) -> Result<(), CliError> {
+    let name = match prefix.rfind(':') {
+        Some(end) if prefix.starts_with(WORKLOAD_PREFIX) => &prefix[..=end],
+        _ if WORKLOAD_PREFIX.starts_with(prefix) => WORKLOAD_PREFIX,
+        _ => return Ok(()),
+    };
+    let request = RevokeUserCredentialsRequest {
+        name: name.to_owned(),
+        token_id: None,
+        only_this_name: true,
+    };
+    let mut client = UsersClient::new(node.channel.clone());
+    match client.revoke_user_credentials(request).await {
+        // Release 0.6 knows no such name, and lets no ID token outlast its expiry.
+        Err(status) if status.code() != Code::NotFound => Err(node.failed(&status)),
+        _ => Ok(()),
+    }
+}
+
 /// Revokes the credentials of one user at a time, so it can be repeated after an interruption.
 async fn revoke_many(node: &Node, output: Output, prefix: &str) -> Result<(), CliError> {
     let prefix = &Namespace::canonical(prefix);
+    revoke_workloads(node, prefix).await?;
     let mut users = list(node).await?;
     users.retain(|user| {
         user.name.starts_with(prefix) && (user.sessions > 0 || !user.tokens.is_empty())

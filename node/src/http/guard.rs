@@ -7,8 +7,8 @@ use std::fmt;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use actix_web::http::Version;
 use actix_web::http::header::{AUTHORIZATION, HeaderValue, X_FORWARDED_FOR};
+use actix_web::http::{Method, Version};
 use actix_web::{HttpMessage, HttpRequest, HttpResponse};
 
 use self::caching::Public;
@@ -22,7 +22,8 @@ use super::routes::Endpoint;
 use super::v2::ollama;
 use crate::auth::metrics::Refusals;
 use crate::auth::{
-    AuthError, Authenticator, ClientAddress, Clients, Credentials, Intent, Principal, Requirement,
+    AuthError, Authenticator, ClientAddress, Clients, Credentials, Intent, Principal, Purpose,
+    Requirement,
 };
 use crate::base::agent::Product;
 use crate::base::error::RegistryError;
@@ -120,13 +121,13 @@ impl Guard {
         request: &HttpRequest,
         credentials: &Credentials<'_>,
         certificate: Option<&PeerIdentity>,
-        intent: Intent,
+        purpose: Purpose<'_>,
     ) -> Result<Principal, AuthError> {
         let client = self.client(request);
         let principal = match &self.authenticator {
             Some(authenticator) => {
                 authenticator
-                    .authenticate(credentials, certificate, client, intent)
+                    .authenticate(credentials, certificate, client, purpose)
                     .await
             }
             None => Ok(Principal::UNRESTRICTED),
@@ -134,24 +135,24 @@ impl Guard {
         self.admit(request, client, principal)
     }
 
-    /// Like [`Self::identify`], for a request that does nothing but pull from `pulled`, unless that is
-    /// empty. See [`Authenticator::fallback`].
+    /// Like [`Self::identify`], for a request that may do nothing but pull.
+    /// See [`Authenticator::fallback`].
     pub(super) async fn identify_puller(
         &self,
         request: &HttpRequest,
         credentials: &Credentials<'_>,
         certificate: Option<&PeerIdentity>,
-        (intent, pulled): (Intent, &[&str]),
+        purpose: Purpose<'_>,
     ) -> Result<Principal, AuthError> {
         let identified = self
-            .identify(request, credentials, certificate, intent)
+            .identify(request, credentials, certificate, purpose)
             .await;
         let (Err(error), Credentials::Basic { user, .. }, Some(authenticator)) =
             (&identified, credentials, &self.authenticator)
         else {
             return identified;
         };
-        let Some(anonymous) = Box::pin(authenticator.fallback(error, pulled)).await? else {
+        let Some(anonymous) = Box::pin(authenticator.fallback(error, purpose.pulled)).await? else {
             return identified;
         };
         self.refusals.count(error);
@@ -249,7 +250,21 @@ pub(super) async fn check(
         Requirement::Repository(name, Action::Pull) => Some(name.as_str()),
         _ => None,
     };
-    let purpose = (intent(request), pulled.as_slice());
+    let pushed = match requirement {
+        Requirement::Repository(name, Action::Push) | Requirement::Mount { to: name, .. } => {
+            Some(name.as_str())
+        }
+        // A pushing client asks whether the registry already has a blob or a manifest.
+        _ => pulled.filter(|_| {
+            request.method() == Method::HEAD
+                && matches!(endpoint, Endpoint::Blob(..) | Endpoint::Manifest(..))
+        }),
+    };
+    let purpose = Purpose {
+        intent: intent(request),
+        pulled: pulled.as_slice(),
+        pushed: pushed.as_slice(),
+    };
     let principal = shared
         .guard
         .identify_puller(request, &credentials, request.conn_data(), purpose)

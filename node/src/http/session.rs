@@ -57,7 +57,7 @@ pub(super) async fn identify(
     } else {
         shared
             .guard
-            .identify(request, &credentials, request.conn_data(), intent)
+            .identify(request, &credentials, request.conn_data(), intent.into())
             .await
     };
     principal.inspect_err(|error| {

@@ -13,7 +13,7 @@ use super::request::Query;
 use super::v2::ollama;
 use super::{Shared, guard};
 use crate::auth::limits::{CREDENTIAL_BYTES_MAX, SCOPES_MAX, TOKEN_REQUEST_TIMEOUT};
-use crate::auth::{AuthError, Authenticator, Credentials, Intent, Requirement, Scope};
+use crate::auth::{AuthError, Authenticator, Credentials, Intent, Purpose, Requirement, Scope};
 use crate::base::error::RegistryError;
 
 pub(super) async fn issue(
@@ -37,7 +37,12 @@ pub(super) async fn issue(
     // A client certificate stays bound to its connection and is never exchanged for a token.
     // The credential is checked again whenever the token is used.
     let pulled: Option<Vec<_>> = scopes.iter().map(Scope::only_pulled).collect();
-    let purpose = (Intent::Read, pulled.as_deref().unwrap_or_default());
+    let pushed = Vec::from_iter(scopes.iter().filter_map(Scope::repository));
+    let purpose = Purpose {
+        intent: Intent::Read,
+        pulled: pulled.as_deref().unwrap_or_default(),
+        pushed: &pushed,
+    };
     let identified = (shared.guard).identify_puller(request, &credentials, None, purpose);
     let principal = match identified.await {
         Ok(principal) => principal,

@@ -80,15 +80,24 @@ impl Discovery {
         &self.client
     }
 
-    pub(super) async fn verify(&self, token: &str) -> Result<Value, AuthError> {
-        if let Some(claims) = self.current().await?.keys.verify(&self.provider, token)? {
+    pub(super) async fn verify(
+        &self,
+        token: &str,
+        overdue_seconds: u64,
+    ) -> Result<Value, AuthError> {
+        if let Some(claims) =
+            self.current()
+                .await?
+                .keys
+                .verify(&self.provider, token, overdue_seconds)?
+        {
             return Ok(claims);
         }
         // The issuer may have rotated its keys.
         self.refresh()
             .await?
             .keys
-            .verify(&self.provider, token)?
+            .verify(&self.provider, token, overdue_seconds)?
             .ok_or(UNTRUSTED)
     }
 

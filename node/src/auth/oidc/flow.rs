@@ -158,7 +158,7 @@ impl Oidc {
             _ => unavailable(error).into(),
         })?;
         let id_token = tokens["id_token"].as_str().unwrap_or_default();
-        let verified = self.discovery.verify(id_token).await;
+        let verified = self.discovery.verify(id_token, 0).await;
         // The token comes from the provider, not from the visitor.
         let mut claims = verified.inspect_err(|error| self.sign_ins.failed(0, error))?;
         if claims["nonce"] != derive(seed, "nonce") {
@@ -213,7 +213,7 @@ impl Oidc {
                 false => Err("the response has no token".into()),
             };
         };
-        let mut claims = self.discovery.verify(id_token).await?;
+        let mut claims = self.discovery.verify(id_token, 0).await?;
         if self.subject(&claims)? != subject {
             return Err("the ID token describes another subject".into());
         }

@@ -10,6 +10,7 @@ use serde_json::Value;
 use super::claims;
 use super::discovery::Discovery;
 use super::keys::Keys;
+use crate::auth::finishing::FINISHING_SECONDS;
 use crate::auth::limits::WORKLOAD_GROUP_BYTES_MAX;
 use crate::auth::token::UNTRUSTED;
 use crate::auth::{AuthError, User};
@@ -41,7 +42,7 @@ impl Workloads {
             .any(|(provider, _)| user.starts_with(&provider.prefix))
     }
 
-    /// `None` if the password is not a workload token.
+    /// `None` if the password is not a workload token. It may have expired, and still finish a push.
     pub(crate) async fn verify(&self, password: &[u8]) -> Option<Result<Arc<User>, AuthError>> {
         if self.0.is_empty() {
             return None;
@@ -94,8 +95,8 @@ impl KeySource {
         token: &str,
     ) -> Result<Option<Arc<User>>, AuthError> {
         let claims = match self {
-            Self::File(keys) => keys.get().verify(provider, token)?,
-            Self::Discovery(discovery) => Some(discovery.verify(token).await?),
+            Self::File(keys) => keys.get().verify(provider, token, FINISHING_SECONDS)?,
+            Self::Discovery(discovery) => Some(discovery.verify(token, FINISHING_SECONDS).await?),
         };
         let Some(claims) = claims else {
             return Ok(None);

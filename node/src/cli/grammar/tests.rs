@@ -5,8 +5,8 @@ use roadstead_cluster::resources::{KINDS, kind_name};
 use super::*;
 
 /// The commands that are no `NOUN VERB`, because they act on files, the program or the whole registry.
-const WITHOUT_NOUN: &str = "apply completions doctor export garbage-collect get health htpasswd init \
-    login logout scanner search serve usage verify version whoami";
+const WITHOUT_NOUN: &str = "apply completions credential-provider doctor export garbage-collect get \
+    health htpasswd init login logout scanner search serve usage verify version whoami";
 
 /// Words for what the grammar calls `list`, `show`, `create` and `delete`.
 const SYNONYMS: &str = "ls get describe info inspect view add new destroy drop remove rm";

@@ -49,6 +49,8 @@ pub(crate) async fn begin(
 ) -> Result<HttpResponse, RegistryError> {
     let principal = guard::principal(request)?;
     let push = shared.registry.push_as(&principal)?;
+    let metadata = shared.registry.metadata();
+    principal.record_upload(metadata, name.as_str()).await?;
     let query = Query::of(request);
     // A mount that cannot succeed starts an upload instead.
     if let Some(Ok(digest)) = query.get("mount").map(str::parse::<Digest>)
