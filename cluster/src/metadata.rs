@@ -57,6 +57,7 @@ pub mod notices;
 pub mod pair;
 pub mod policy;
 pub mod project_events;
+pub mod pushes;
 pub mod read;
 pub mod removed;
 pub mod resources;

@@ -14,6 +14,7 @@ pub mod media_type;
 pub mod name;
 pub mod platform;
 pub mod reference;
+pub mod selector;
 pub mod wildcard;
 
 pub mod descriptor;

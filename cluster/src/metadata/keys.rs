@@ -14,6 +14,7 @@ pub(crate) mod in_use;
 pub(crate) mod pair;
 pub mod policy;
 pub(crate) mod project_events;
+pub(crate) mod pushes;
 pub(crate) mod resources;
 pub(crate) mod restore;
 pub(crate) mod scans;

@@ -77,6 +77,8 @@ pub(super) const CHOSEN_STEPS: u64 = 6;
 
 /// Deletions have rows, manifests the time of their last push, and damage and pulls are counted.
 pub const DELETED_ROWS: u64 = 7;
+/// The pushes that ID tokens have begun are recorded, and a workload can be revoked.
+pub const BEGUN_PUSHES: u64 = 7;
 /// A verdict has a grace period for the end of life of its operating system.
 pub const END_OF_LIFE_GRACE: u64 = 7;
 /// An account stores what its OpenID Connect provider last said, and an encrypted refresh token.
@@ -87,5 +89,7 @@ pub const SECRET_PATHS: u64 = 7;
 pub const SITE_PAIRS: u64 = 7;
 /// The copy of an index records the platforms that it omits.
 pub const SPARSE_INDEXES: u64 = 7;
+/// Rules select tags by expression and version, and retention ranks them by version and in groups.
+pub const TAG_SELECTORS: u64 = 7;
 /// A cached manifest records why its upstream refuses it.
 pub const UPSTREAM_REFUSALS: u64 = 7;

@@ -240,3 +240,9 @@ pub(crate) const PAIR_CHANGES_BYTES: usize = 1 << 20;
 
 /// How old the stored report of the other site may be while nothing changes.
 pub const PAIR_REPORT_MS: u64 = 60_000;
+
+/// Time after its expiry for which a workload's ID token can finish the pushes that it has begun.
+pub const FINISHING_MS: u64 = 6 * 3_600_000;
+
+/// Outdated rows of such pushes that each new one removes.
+pub(super) const PUSHES_SWEPT_MAX: usize = 4;

@@ -126,6 +126,7 @@ fn commands_keep_their_encoding() {
             5a01644809500a580b600c680d722e0a1808011001180320
             04280530063a017740084809500a5a016410021a016f2000
             2a016530013a060a016b120176780f
+        RecordPush a251090a017410ac021a0161
     "#]]
     .assert_eq(&lines);
 }

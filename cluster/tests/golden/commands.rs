@@ -82,10 +82,11 @@ fn sample_index(action: &Action) -> usize {
         Action::RecordComparison(_) => 70,
         Action::RecordRefusal(_) => 71,
         Action::ChangePair(_) => 72,
+        Action::RecordPush(_) => 73,
     }
 }
 
-const ACTIONS: usize = 73;
+const ACTIONS: usize = 74;
 
 pub(super) fn owner() -> Option<Owner> {
     Some(Owner { node: 3, boot: 5 })
@@ -364,6 +365,7 @@ fn policy_actions() -> Vec<Action> {
         repositories: vec![text("a/*")],
         tags: vec![text("v*")],
         except: vec![text("v0")],
+        ..Default::default()
     });
     policy.retention.push(RetentionRule {
         repositories: vec![text("b")],
@@ -493,6 +495,7 @@ pub(super) fn samples() -> Vec<Action> {
         ],
         crate::golden::exports::actions(),
         vec![crate::golden::gate::refusal(), crate::golden::pair::join()],
+        vec![crate::golden::pushes::record("t", 300)],
     ]
     .concat()
 }

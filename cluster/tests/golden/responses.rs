@@ -99,7 +99,7 @@ fn responses_keep_their_encoding() {
 #[test]
 fn refusal_reasons_keep_their_numbers() {
     let mut lines = String::new();
-    for number in 0..1_000 {
+    for number in 0..2_000 {
         if let Ok(reason) = Reason::try_from(number) {
             lines += &format!("{number} {}\n", reason.as_str_name());
         }
@@ -137,6 +137,7 @@ fn refusal_reasons_keep_their_numbers() {
         440 DESCRIPTION_CHANGED
         450 LEASE_ENDED
         500 MOVE_CHANGED
+        1290 NOT_PRIMARY
     "#]]
     .assert_eq(&lines);
 }

@@ -55,6 +55,9 @@ impl policies_server::Policies for Service {
                 file.display()
             )));
         }
+        let action = Action::SetPolicy(document.clone());
+        let allowed = self.tools.metadata.require_level_of(&action).await;
+        allowed.map_err(status::of_metadata)?;
         let _turn = self.policies.turn.lock().await;
         let stored = self.current().await?;
         let exceeded = self
@@ -150,6 +153,7 @@ impl policies_server::Policies for Service {
             repository,
             policy,
             mut projects,
+            lists_kept,
         } = request.into_inner();
         let filter = (!repository.is_empty()).then(|| repository.parse::<RepositoryGlob>());
         let filter = filter
@@ -188,6 +192,7 @@ impl policies_server::Policies for Service {
             }
         };
         pass.replacements.extend(projects);
+        pass.lists_kept = lists_kept;
         Ok(Response::new(events(&self.stopped, |client| async move {
             if let Err(error) = preview(pass, &client).await {
                 let _ = client.send(Err(status::of(&error))).await;

@@ -101,3 +101,6 @@ pub(super) const SITE_PATIENCE: Duration = Duration::from_secs(15);
 
 /// How often it asks meanwhile.
 pub(super) const SITE_POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Bytes in a request of the kubelet to `credential-provider`, which can include annotations.
+pub(super) const PROVIDER_REQUEST_BYTES_MAX: u64 = 1 << 20;

@@ -254,11 +254,11 @@ impl Resources {
                 results,
                 resets,
             } = spawn_blocking(planning).await??;
-            let command = ChangeResources { revision, changes };
-            let is_empty = command.changes.is_empty();
-            let command = Action::ChangeResources(command);
+            let is_unchanged = changes.is_empty();
+            let command = Action::ChangeResources(ChangeResources { revision, changes });
+            Box::pin(self.metadata.require_level_of(&command)).await?;
             check_primary(&self.metadata, &command)?;
-            if request.is_dry_run || is_empty {
+            if request.is_dry_run || is_unchanged {
                 return Ok(results);
             }
             // The change is not found again by a retry, so the tokens must end before it.

@@ -15,7 +15,7 @@ use crate::metadata::moment::Moment;
 use crate::metadata::resources::{change, revision, robot_entry};
 use crate::metadata::transaction::Transaction;
 use crate::metadata::view::{Fault, View, ViewExt};
-use crate::metadata::{accounts, description, events, imported, keys, policy, read, robot};
+use crate::metadata::{accounts, description, events, imported, keys, policy, pushes, read, robot};
 
 /// The method of the audit entry for each change that has an effect.
 const RECEIVE: &str = "ReceiveFromSite";
@@ -127,7 +127,11 @@ impl<V: View + ?Sized> Arrival<'_, '_, V> {
             user: self.name.to_owned(),
             change: Some(change),
         };
-        Ok(is_accepted(&accounts::change(self.transaction, &command)?))
+        let response = match pushes::is_revocation(self.transaction, &command)? {
+            true => pushes::revoke(self.transaction, self.moment, self.name),
+            false => accounts::change(self.transaction, &command)?,
+        };
+        Ok(is_accepted(&response))
     }
 
     /// A token that was created before its site knew of a revocation here has ended with it.

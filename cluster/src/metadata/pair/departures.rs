@@ -80,14 +80,13 @@ pub(in crate::metadata) fn observe<V: View + ?Sized>(
             return Ok(respond(Outcome::Refusal(refusal)));
         }
     }
-    let revoked = revoked_user(action);
-    let response = match revoked {
+    let (revoked, mut response) = (revoked_user(action), run(transaction)?);
+    if let Some(Outcome::Refusal(refusal)) = &response.outcome {
         // The user may have signed in only at the other site.
-        Some((user, true)) if accounts::get(transaction, user)?.is_none() => done(),
-        _ => run(transaction)?,
-    };
-    if matches!(response.outcome, Some(Outcome::Refusal(_))) {
-        return Ok(response);
+        if !matches!((revoked, refusal.reason()), (Some((_, true)), Reason::CredentialUnknown)) {
+            return Ok(response);
+        }
+        response = done();
     }
     if let Some(pair) = pair {
         effects.record(transaction, moment, pair, action)?;

@@ -8,7 +8,7 @@ use roadstead_proto::rpc::state::{Counter, Credential};
 use super::queue;
 use crate::metadata::transaction::Transaction;
 use crate::metadata::view::{Fault, View, ViewExt, for_each};
-use crate::metadata::{accounts, keys};
+use crate::metadata::{accounts, keys, pushes};
 
 pub(in crate::metadata) fn all(view: &dyn View) -> Result<BTreeMap<String, u64>, Fault> {
     let mut found = BTreeMap::new();
@@ -41,7 +41,9 @@ pub(in crate::metadata) fn apply<V: View + ?Sized>(
     user: &str,
     unix_ms: u64,
 ) -> Result<(), Fault> {
-    if let Some(mut account) = accounts::get(transaction, user)? {
+    if user.starts_with(pushes::WORKLOAD_PREFIX) {
+        pushes::revoke_as_of(transaction, user, unix_ms)?;
+    } else if let Some(mut account) = accounts::get(transaction, user)? {
         let is_later = |it: &Credential| it.created_at_unix_ms > unix_ms;
         account.sessions.retain(is_later);
         account.tokens.retain(is_later);

@@ -135,3 +135,7 @@ pub(super) const OMITTED_MAX: usize = 256;
 
 /// Maximum number of indexes that are read to explain why a manifest is absent.
 pub(super) const OMITTING_INDEXES_MAX: usize = 8;
+
+/// Tags that describe a retention rule with `order` or `per` to another site. With fewer, that site
+/// assumes that more of its own would stay.
+pub(super) const RANKED_TAGS_MAX: usize = 2_000;

@@ -1,6 +1,8 @@
 //! Beginning, checking and ending a pair.
 
 use roadstead_tests::Setup;
+use roadstead_tests::process::free_port;
+use roadstead_tests::proxy::Fault;
 use roadstead_tests::visitor::text;
 use roadstead_tests::wait::{LONG, until};
 
@@ -83,11 +85,13 @@ fn the_status_names_what_differs_and_the_check_fails_for_it() {
         "{checked}"
     );
 
-    east.app().push_image("2", 2);
-    west.wait_for_tag("2", 200);
     let layer = east.app().push_image("2", 2).layers[0].clone();
-    let file = find(&west.node.data(), &layer).expect("west has the layer");
-    std::fs::remove_file(file).expect("a writable store");
+    west.wait_for_tag("2", 200);
+    // The rule would repair what the check finds.
+    west.link.inject(|it| it.path.contains("/uploads/").then_some(Fault::Error));
+    while let Some(file) = find(&west.node.data(), &layer) {
+        std::fs::remove_file(file).expect("a writable store");
+    }
     let output = east.run("site status --check").expect_exit(8);
     assert!(output.stdout.contains("west shop/app:2"), "{output:?}");
 
@@ -140,9 +144,10 @@ fn a_wrong_request_changes_nothing() {
     cut([&east, &west]);
     run_pair(&east, &west, "").expect_failure(7, &["east cannot reach west"]);
     heal([&east, &west]);
+    let peer = format!("127.0.0.1:{}", free_port());
     let old = Setup::default()
         .with("access", ACCESS)
-        .with("cluster", "featurelevel: 6");
+        .with("cluster", &format!("listen: {peer}\nmembers: [{peer}]\nfeaturelevel: 6"));
     run_pair(&east, &Site::start_with("old", old), "")
         .expect_failure(7, &["raise-feature-level 7"]);
     for site in [&east, &west] {

@@ -40,6 +40,8 @@ const RULE: &[Field] = &[
     Field::new("tags", "Tags", Input::List).hint("Such as `v*`. Leave it empty for every tag"),
     Field::new("platforms", "Platforms", Input::List)
         .hint("Such as `linux/amd64`. Leave it empty for every platform"),
+    Field::new("except", "Except these tags", Input::List),
+    Field::new("versions", "Only these versions", Input::Text).hint("Such as `>=1.20 <2`"),
     Field::new("targetprefix", "Prefix at the target", Input::Text)
         .hint("Such as `west`. Leave it empty to keep the names"),
 ];
