@@ -119,7 +119,7 @@ class Site:
         return json.loads(execute(*self._on(self.nodes[0]), *command, env=variables).stdout)["members"]
 
     def leader(self):
-        (address,) = (it["address"] for it in self.members() if it["status"] and it["status"]["is_leader"])
+        (address,) = (it["address"] for it in self.members() if it["status"] and it["status"]["role"] == "leader")
         return address.partition(":")[0]
 
     def _wait_for(self, address):

@@ -154,7 +154,8 @@ fn every_change_keeps_its_encoding() {
         2802
         3200
         3a050801120164
-        0a02200452050a017510015a080801100218032004"#]].assert_eq(&lines.join("\n"));
+        0a02200452050a017510015a080801100218032004"#]]
+    .assert_eq(&lines.join("\n"));
 }
 
 #[test]
@@ -178,7 +179,8 @@ fn a_revocation_leaves_these_rows() {
         pair_queue\x0000000000000000000003 080312016e2201752a00
         pair_serial 0804
         revoked_user\x00n 0804
-    "#]].assert_eq(&String::from_iter(
+    "#]]
+    .assert_eq(&String::from_iter(
         rows.into_iter().flatten().flatten().map(line),
     ));
 }

@@ -8,8 +8,8 @@ use clap::{Args, Subcommand};
 use indicatif::ProgressBar;
 use roadstead_proto::rpc::admin::ListImagesInUseRequest;
 use roadstead_proto::rpc::admin::in_use_client::InUseClient;
-use roadstead_proto::{RepositoryName, platform};
 use roadstead_proto::selector::{SyntaxError, check_pattern, check_range};
+use roadstead_proto::{RepositoryName, platform};
 use serde_json::json;
 
 use super::limits::IN_USE_RESPONSE_BYTES_MAX;

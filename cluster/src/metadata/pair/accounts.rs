@@ -34,16 +34,14 @@ pub(super) fn shared(mut account: Account) -> Account {
 pub fn all_shared(view: &dyn View) -> Result<BTreeMap<String, Account>, Fault> {
     let mut found = BTreeMap::new();
     for_each(view, &keys::accounts::all(), Vec::new(), |key, account| {
-        if is_oidc(&account) || !account.tokens.is_empty() {
-            found.insert(keys::last_part(key), shared(account));
-        }
+        found.insert(keys::last_part(key), shared(account));
         Ok(())
     })?;
     Ok(found)
 }
 
 /// Returns those of the primary's accounts that would change this site. An empty one stands for an
-/// account that the primary does not share.
+/// account that the primary lacks.
 pub fn differing(
     view: &dyn View,
     mut theirs: BTreeMap<String, Account>,
@@ -66,7 +64,9 @@ pub(super) fn activity(before: &Account, after: &Account) -> Option<Account> {
     let is_same = (&before.subject, &before.groups, &before.admission)
         == (&after.subject, &after.groups, &after.admission)
         && is_refused(before) == is_refused(after);
-    (!news.tokens.is_empty() || is_oidc(after) && !is_same).then_some(news)
+    // A command that revokes every user must find this one at either site.
+    let is_first = before.signed_in_at_unix_ms == 0;
+    (is_first || !news.tokens.is_empty() || is_oidc(after) && !is_same).then_some(news)
 }
 
 /// Returns whether a transfer is due, so that the follower does not pause the user's tokens.

@@ -83,7 +83,10 @@ pub(in crate::metadata) fn observe<V: View + ?Sized>(
     let (revoked, mut response) = (revoked_user(action), run(transaction)?);
     if let Some(Outcome::Refusal(refusal)) = &response.outcome {
         // The user may have signed in only at the other site.
-        if !matches!((revoked, refusal.reason()), (Some((_, true)), Reason::CredentialUnknown)) {
+        if !matches!(
+            (revoked, refusal.reason()),
+            (Some((_, true)), Reason::CredentialUnknown)
+        ) {
             return Ok(response);
         }
         response = done();

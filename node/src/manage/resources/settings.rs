@@ -304,10 +304,6 @@ impl Handler for SettingsHandler {
             Kind::Upstream => self.check_upstream(context, name, &keys)?,
             _ => {
                 check_pair(context, name, &keys)?;
-    }
-    Ok(())
-}
-
                 check_platforms(context, name, &keys)?;
                 keys.waits_if_unverified = keys.is_push && self.has_data_directory;
             }

@@ -145,6 +145,23 @@ fn a_sign_in_and_a_token_at_the_follower_stay_until_either_site_revokes_them() {
 }
 
 #[test]
+fn revoking_everyone_includes_those_who_signed_in_only_at_the_other_site() {
+    let (east, west) = paired();
+    for (signs_in, revokes) in [(&east, &west), (&west, &east)] {
+        let user = if signs_in.name == "east" {
+            "reader"
+        } else {
+            "writer"
+        };
+        let mut session = auth::signed_in(&signs_in.node, user);
+        settle(&west);
+        revokes.must("user revoke --all --yes");
+        settle(&west);
+        assert!(!session.is_signed_in());
+    }
+}
+
+#[test]
 fn a_description_follows_its_repository() {
     let (east, west) = paired();
     west.link

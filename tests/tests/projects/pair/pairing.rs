@@ -88,7 +88,8 @@ fn the_status_names_what_differs_and_the_check_fails_for_it() {
     let layer = east.app().push_image("2", 2).layers[0].clone();
     west.wait_for_tag("2", 200);
     // The rule would repair what the check finds.
-    west.link.inject(|it| it.path.contains("/uploads/").then_some(Fault::Error));
+    west.link
+        .inject(|it| it.path.contains("/uploads/").then_some(Fault::Error));
     while let Some(file) = find(&west.node.data(), &layer) {
         std::fs::remove_file(file).expect("a writable store");
     }
@@ -145,9 +146,10 @@ fn a_wrong_request_changes_nothing() {
     run_pair(&east, &west, "").expect_failure(7, &["east cannot reach west"]);
     heal([&east, &west]);
     let peer = format!("127.0.0.1:{}", free_port());
-    let old = Setup::default()
-        .with("access", ACCESS)
-        .with("cluster", &format!("listen: {peer}\nmembers: [{peer}]\nfeaturelevel: 6"));
+    let old = Setup::default().with("access", ACCESS).with(
+        "cluster",
+        &format!("listen: {peer}\nmembers: [{peer}]\nfeaturelevel: 6"),
+    );
     run_pair(&east, &Site::start_with("old", old), "")
         .expect_failure(7, &["raise-feature-level 7"]);
     for site in [&east, &west] {
