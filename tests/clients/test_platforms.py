@@ -113,7 +113,7 @@ class Sites(unittest.TestCase):
 
     def check(self, copy: Callable[..., None]) -> None:
         copy(OWN)
-        self.plant.run("verify", "--require-complete")
+        self.plant.run("verify")
         self.plant.apply(signatures=[{"repositories": ["**"], "cosign": {"keys": [self.public_key()]}}])
         pulls = self.pulls()
         for name, digest in self.digests.items():

@@ -61,6 +61,7 @@ pub fn is_news(pair: &Pair, news: &News, now_unix_ms: u64) -> bool {
     news.asks_to_yield
         || report.serial > own.seen
         || report.position != Some(other(pair))
+        || terms::is_restored(pair, &report)
         || own.role() != Role::Follower && pair.offered < own.version
         || now_unix_ms.abs_diff(pair.heard_at_unix_ms) >= PAIR_REPORT_MS
 }
@@ -139,7 +140,8 @@ pub(super) fn change<V: View + ?Sized>(
     Ok(done())
 }
 
-/// A site that is paired again keeps its queue, so that no revocation is lost.
+/// No revocation is lost: a site that is paired again keeps its queue, and a new follower queues what it
+/// has blocked and revoked.
 fn join<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -177,8 +179,14 @@ fn join<V: View + ?Sized>(
     }
     if is_first && is_follower {
         let policy = policy::current(transaction)?.policy.unwrap_or_default();
-        for entry in policy.blocklist {
-            let change = queue::entry("", 0, queued_change::Change::Block(entry));
+        let blocks = policy.blocklist.into_iter();
+        let blocks = blocks.map(|it| queue::entry("", 0, queued_change::Change::Block(it)));
+        let revoked = revocations::all(transaction)?
+            .into_iter()
+            .map(|(user, time)| {
+                queue::entry(&user, 0, queued_change::Change::RevokeUntilUnixMs(time))
+            });
+        for change in blocks.chain(revoked) {
             queue::push(transaction, moment, &mut pair, change)?;
         }
     }
@@ -229,6 +237,11 @@ fn receive<V: View + ?Sized>(
     }
     own.seen = own.seen.max(report.serial);
     own.requested = own.requested.max(theirs.requested);
+    if terms::is_restored(&pair, &report) {
+        // This site's rule cannot know that its target has lost images.
+        own.requested = after(own.requested, moment);
+        pair.refill = own.requested;
+    }
     match own.role() {
         // Clients pull at the other site, so this one knows too little for retention.
         Role::Follower => activity::restart(transaction, moment),
@@ -286,7 +299,7 @@ fn promote<V: View + ?Sized>(
     Ok(Some(pair))
 }
 
-/// Keeps a state that is being restored from admitting a site whose pair has ended since, and from
+/// Keeps a state that is being restored from accepting a secret that has ended since, and from
 /// forgetting a revocation.
 pub(super) fn carry<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
@@ -295,11 +308,12 @@ pub(super) fn carry<V: View + ?Sized>(
     let Some(mut pair) = get(transaction)? else {
         return Ok(());
     };
-    if get(later)?.is_none_or(|it| it.credential_id != pair.credential_id) {
+    let Some(newer) = get(later)?.filter(|it| it.other_cluster_id == pair.other_cluster_id) else {
         queue::trim(transaction, &mut pair, u64::MAX)?;
         transaction.delete(&keys::pair::pair());
         return Ok(());
-    }
+    };
+    (pair.secret_hash, pair.credential_id) = (newer.secret_hash, newer.credential_id);
     queue::carry(transaction, &mut pair, later)?;
     transaction.put(&keys::pair::pair(), &pair);
     Ok(())

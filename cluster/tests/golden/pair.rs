@@ -45,6 +45,7 @@ fn report() -> Option<Report> {
         rule_error: "e".into(),
         is_filtered: true,
         settings: [("k".into(), "v".into())].into(),
+        incarnation: 8,
     })
 }
 
@@ -70,6 +71,7 @@ pub(super) fn join() -> Action {
         overwritten_at_unix_ms: 13,
         other: report(),
         heard_at_unix_ms: 15,
+        refill: 16,
     }))
 }
 
@@ -96,6 +98,7 @@ fn queued() -> Vec<QueuedChange> {
             seen: 2,
         }),
         C::RemoveDescription(Presence {}),
+        C::RevokeUntilUnixMs(1),
     ];
     Vec::from_iter(changes.map(|change| QueuedChange {
         serial: 1,

@@ -72,6 +72,10 @@ async fn check_all(
     let mut scan = Scan::default();
     while let Some(images) = scan.step(metadata).await? {
         for image in images {
+            if image.is_omission {
+                report.sparse += 1;
+                continue;
+            }
             report.incomplete += 1;
             let finding = Finding {
                 kind: finding::Kind::Incomplete.into(),

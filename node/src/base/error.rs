@@ -286,6 +286,9 @@ impl From<Refusal> for RegistryError {
             Reason::Deleting => Self::Deleting,
             Reason::Immutable => policy::immutable(&refusal.digests),
             Reason::ImmutableSignature => policy::immutable_signature(&refusal.digests),
+            Reason::NotPrimary if refusal.digests.is_empty() => Self::denied(
+                "no site of the pair is the primary; `roadstead site status` says what to do",
+            ),
             Reason::NotPrimary => Self::denied(format!(
                 "this site is not the primary of its pair, so make this change at {}; here you can \
                  only revoke credentials, disable accounts, delete robots and block images",

@@ -35,7 +35,7 @@ enum Command {
     ///
     /// Needs an administrator's login at both sites. Run it again to replace the pair's secrets, or
     /// after the other site was rebuilt.
-    Pair(pair::Arguments),
+    Pair(Box<pair::Arguments>),
     /// Show which site is the primary, how current the other is, and what differs.
     Status {
         /// Prove that the follower can take over. Run it at the primary. Exits with status 8 if it
@@ -59,7 +59,7 @@ enum Command {
 pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
     let (node, output) = (Node::connect(&options).await?, options.output);
     match command {
-        Command::Pair(arguments) => Box::pin(pair::run(node, &options, arguments)).await,
+        Command::Pair(arguments) => Box::pin(pair::run(node, &options, *arguments)).await,
         Command::Status { check: true } => Box::pin(check::run(&node, output)).await,
         Command::Status { check: false } => {
             let status = status(&node).await?;
@@ -97,6 +97,15 @@ fn client(node: &Node) -> SitesClient<Channel> {
 async fn status(node: &Node) -> Result<SiteStatus, CliError> {
     let status = client(node).get_site_status(GetSiteStatusRequest {}).await;
     Ok(status.map_err(|status| node.failed(&status))?.into_inner())
+}
+
+/// Returns whether a node's site is paired. A node of an earlier release is not.
+pub(super) async fn is_paired(node: &Node) -> Result<bool, CliError> {
+    match client(node).get_site_status(GetSiteStatusRequest {}).await {
+        Err(status) if status.code() == Code::Unimplemented => Ok(false),
+        Err(status) => Err(node.failed(&status)),
+        Ok(status) => Ok(!status.get_ref().sites.is_empty()),
+    }
 }
 
 /// Returns the status once the other site has the accounts up to a time, or has had its chance.
@@ -198,7 +207,7 @@ fn describe(status: &SiteStatus) -> String {
             site.name.clone(),
             site.role.clone(),
             site.term.to_string(),
-            as_of(site.images_as_of_unix_ms, "first copy"),
+            as_of(site.images_as_of_unix_ms, "copying"),
             as_of(site.accounts_as_of_unix_ms, accounts),
         ]);
     }

@@ -304,9 +304,11 @@ async fn revoke_workloads(node: &Node, prefix: &str) -> Result<(), CliError> {
 async fn revoke_many(node: &Node, output: Output, prefix: &str) -> Result<(), CliError> {
     let prefix = &Namespace::canonical(prefix);
     revoke_workloads(node, prefix).await?;
+    // A site does not know the sessions at the other site of its pair.
+    let is_paired = Box::pin(super::site::is_paired(node)).await?;
     let mut users = list(node).await?;
     users.retain(|user| {
-        user.name.starts_with(prefix) && (user.sessions > 0 || !user.tokens.is_empty())
+        user.name.starts_with(prefix) && (is_paired || user.sessions > 0 || !user.tokens.is_empty())
     });
     let names = Vec::from_iter(users.into_iter().map(|user| user.name));
     let mut sessions = SessionsClient::new(node.channel.clone());

@@ -69,7 +69,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         Output::Json => print_event(&report_json(&report))?,
         Output::Table => print(&report_table(&report, arguments.hash))?,
     }
-    if is_clean(&report) && !(arguments.require_complete && report.incomplete > 0) {
+    if is_clean(&report) && !(arguments.require_complete && report.incomplete + report.sparse > 0) {
         Ok(())
     } else {
         Err(CliError::found())
@@ -154,6 +154,7 @@ fn report_json(report: &VerifyReport) -> Value {
         "marked_now": report.marked_now,
         "marked_before": report.marked_before,
         "incomplete": report.incomplete,
+        "sparse": report.sparse,
         "is_archive_damaged": report.is_archive_damaged,
         "is_intact": is_intact(report),
         "is_clean": is_clean(report),
@@ -182,6 +183,9 @@ fn report_table(report: &VerifyReport, is_hashed: bool) -> String {
         ("incomplete images", report.incomplete),
     ] {
         table.field(name, found.to_string());
+    }
+    if report.sparse > 0 {
+        table.field("sparse copies", report.sparse.to_string());
     }
     if report.is_archive_damaged {
         table.field("archive", "damaged or unreadable");

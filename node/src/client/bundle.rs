@@ -137,7 +137,10 @@ impl Row {
             && self.status == Status::Included
         {
             let platforms = platform::join(&index.omitted);
-            self.reason = Some(printable(&format!("it omits {platforms}")));
+            self.reason = Some(printable(&match index.omits_everything() {
+                true => format!("nobody can pull it, because it has only {platforms}"),
+                false => format!("it omits {platforms}"),
+            }));
         }
         self
     }

@@ -211,6 +211,11 @@ impl Promoter {
         let differences =
             Box::pin(attachments::compare(registry, [from, name], &mut image)).await?;
         let digest = &image.root().digest;
+        if options.requires_pullable && image.root().omits_everything() {
+            return Err(OperationError::Conflict(format!(
+                "{name}:{tag} was not changed, because this site copies none of the image's platforms"
+            )));
+        }
         // This precedes the forecast, so that a scan that ends in between still counts.
         let must_wait = options.requires_pullable && self.must_wait(from, name, tag, digest)?;
         let mut forecast = None;

@@ -21,7 +21,12 @@ fn entries(registry: &Registry, command: &str) -> Vec<Value> {
 
 /// The user, credential, action and detail of the newest entry.
 fn newest(registry: &Registry) -> String {
-    let entry = &entries(registry, "audit list --limit 1")[0];
+    // A node records its access settings some time after it has begun to serve.
+    let entries = entries(registry, "audit list --limit 2");
+    let entry = entries
+        .iter()
+        .find(|it| it["action"] != "admin.RecordAccess");
+    let entry = entry.expect("another entry");
     let fields = ["user", "credential", "action", "detail"];
     fields
         .map(|name| entry[name].as_str().expect("text"))

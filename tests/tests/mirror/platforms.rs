@@ -265,10 +265,14 @@ fn a_comparison_reads_nothing_of_the_omitted_platforms() {
 fn a_lost_platform_is_not_taken_for_an_omitted_one() {
     let (mut sites, built) = sparse_copy();
     let (copy, amd) = (sites[1].repository("app"), &built.amd.image.manifest);
-    cli(&sites[1], "verify --require-complete").expect_exit(0);
+    let is_incomplete = || {
+        let output = cli(&sites[1], "verify --require-complete").expect_exit(8);
+        output.stdout.contains("incomplete: app:v1")
+    };
+    assert!(!is_incomplete());
     copy.delete_manifest(amd.digest()).expect(202);
     assert!(check(&sites[0], 8).contains(amd.digest().as_str()));
-    cli(&sites[1], "verify --require-complete").expect_exit(8);
+    assert!(is_incomplete());
 
     select(&mut sites, 0, &[]);
     changes(&sites[0]);
@@ -377,7 +381,8 @@ fn a_sparse_image_replaces_a_deleted_one_and_returns_from_the_trash() {
         built.amd.is_in(&copy);
         let arm = copy.get_manifest(built.arm.image.manifest.digest());
         arm.expect_any_error(404).mentions(NOT_COPIED);
-        cli(&sites[1], "verify --require-complete").expect_exit(0);
+        let verified = cli(&sites[1], "verify").expect_exit(0).stdout;
+        assert!(!verified.contains("incomplete:"), "{verified}");
     };
     cli(&sites[1], "image delete app:v1 --yes").expect_exit(0);
     cli(&sites[1], "trash purge app --yes").expect_exit(0);
@@ -491,6 +496,35 @@ fn a_bundle_carries_the_selected_platforms_and_an_increment_the_rest() {
     }
     carry(&source, &plant, "narrow", "--platform linux/amd64");
     built.is_whole_in(&plant.repository("app"), "v1");
+}
+
+#[test]
+fn a_wider_pull_rule_completes_an_image_whose_tag_has_moved() {
+    let (mut sites, owner) = sites("pull");
+    let earlier = build(&sites[0].repository("app"), "v1", 10);
+    changes(&sites[owner]);
+    build(&sites[0].repository("app"), "v1", 30);
+    select(&mut sites, owner, &[]);
+    changes(&sites[owner]);
+    earlier.arm.is_in(&sites[1].repository("app"));
+}
+
+#[test]
+fn an_image_without_any_platform_is_not_pullable() {
+    let [source, plant] = [site(), site()];
+    build(&source.repository("app"), "v1", 10);
+    let bundle = source.directory().join("bundle").display().to_string();
+    let created = cli(
+        &source,
+        &format!("bundle create app -o {bundle} --platform linux/s390x"),
+    );
+    assert!(created.expect_exit(0).stdout.contains("nobody can pull it"));
+    let import = format!("bundle import {bundle}");
+    let refused = cli(&plant, &format!("{import} --require-pullable"));
+    assert_ne!(refused.code, Some(0), "{refused:?}");
+    plant.repository("app").get_manifest("v1").expect(404);
+    cli(&plant, &import).expect_exit(0);
+    cli(&plant, "image copy app:v1 live --require-pullable").expect_failure(7, &["none of the"]);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Webhooks report exceeded quotas and failed replication.
 
-use roadstead_tests::cli::run_cli;
+use roadstead_tests::cli::{run_cli, run_cli_json};
 use roadstead_tests::receiver::Receiver;
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, Setup, fixture};
@@ -101,6 +101,11 @@ fn a_failing_rule_is_reported_once() {
             webhook("app+ci", &team)
         ]),
     );
+    // The first reconciliation would meet the same failure at the same time.
+    until("the rule has run", LONG, || {
+        let status = run_cli_json(&registry, &["replication", "status"]);
+        (status["rules"][0]["last_success_unix_ms"].as_u64() > Some(0)).then_some(())
+    });
     let root = user(&registry, "root");
     push(&root, "app", "v1");
     let notice = notices(&global, "replication.failed", 1).remove(0);

@@ -167,6 +167,12 @@ fn the_retention_form_offers_releases_and_branches_without_an_expression() {
         "fix-abcdef1",
         "main-abcdef1",
         "main-abcdef2",
+        "next-abcdef1",
+        "next-abcdef2",
+        "prod-20260101",
+        "prod-20260102",
+        "v1.4.0-abcdef1",
+        "v1.4.0-abcdef2",
     ];
     for (seed, tag) in (1..).zip(tags) {
         app.push_image(tag, seed);
@@ -194,8 +200,10 @@ fn the_retention_form_offers_releases_and_branches_without_an_expression() {
         edit(&mut admin, &path, &fields).expect(303);
     }
     run_cli(&registry, &["retention", "run"]).expect_exit(0);
-    let kept = json!(["1.9.2", "2.0.0", "fix-abcdef1", "main-abcdef2"]);
-    assert_eq!(app.tags("").json()["tags"], kept);
+    let kept = tags
+        .into_iter()
+        .filter(|it| !["1.9.1", "next-abcdef1"].contains(it));
+    assert_eq!(app.tags("").json()["tags"], json!(Vec::from_iter(kept)));
     assert!(text(&admin.get(REGISTRY)).contains("of each of the 20 newest groups"));
 
     let path = format!("{REGISTRY}?rule=retention&index=1");

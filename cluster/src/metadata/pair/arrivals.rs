@@ -91,6 +91,11 @@ impl<V: View + ?Sized> Arrival<'_, '_, V> {
         Ok(match change {
             Change::RevokeAll(_) => ("revoke", self.account(A::RevokeAll(RevokeAll {}))?),
             Change::RevokeToken(id) => ("revoke_token", self.account(A::RevokeToken(id.clone()))?),
+            Change::RevokeUntilUnixMs(unix_ms) => {
+                let is_new = revocations::last(self.transaction, self.name)? < *unix_ms;
+                revocations::apply(self.transaction, self.name, *unix_ms)?;
+                ("revoke", is_new)
+            }
             Change::ForgetUser(_) => ("forget", self.account(A::Delete(Delete {}))?),
             Change::Activity(activity) => ("account", self.activity(activity)?),
             Change::DisableUser(_) => ("disable_user", self.user(|it| it.is_disabled = true)?),

@@ -39,9 +39,12 @@ pub fn refusal(view: &dyn View, action: &Action) -> Result<Option<Refusal>, Faul
 }
 
 fn not_primary(pair: &Pair, effects: &Effects) -> Option<Refusal> {
-    (effects.is_reserved && super::own(pair).role() != Role::Primary).then(|| Refusal {
+    let (own, other) = (super::own(pair), super::other(pair));
+    let has_none =
+        own.term == other.term && (own.role(), other.role()) == (Role::Follower, Role::Follower);
+    (effects.is_reserved && own.role() != Role::Primary).then(|| Refusal {
         reason: Reason::NotPrimary.into(),
-        digests: vec![pair.other_name.clone()],
+        digests: Vec::from_iter((!has_none).then(|| pair.other_name.clone())),
         quota: None,
     })
 }

@@ -35,7 +35,7 @@ pub(super) fn record<V: View + ?Sized>(
     queue::raise_serial(transaction, value)
 }
 
-/// Applies a revocation from an export, which ends what was issued up to its time.
+/// Applies a revocation from an export or from before the pair, which ends what was issued up to its time.
 pub(in crate::metadata) fn apply<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     user: &str,

@@ -1,6 +1,6 @@
 //! Decides what a site's role becomes when it hears from the other site.
 
-use roadstead_proto::rpc::sites::{Pair, Position, Role};
+use roadstead_proto::rpc::sites::{Pair, Position, Report, Role};
 
 /// Updates a site for the other's position. It never makes a site the primary.
 pub(super) fn observe(pair: &mut Pair, theirs: &Position, asks_to_yield: bool, unix_ms: u64) {
@@ -31,6 +31,15 @@ pub(super) fn observe(pair: &mut Pair, theirs: &Position, asks_to_yield: bool, u
             own.set_role(Role::Yielding);
         }
     }
+}
+
+/// Returns whether the other site may have lost state since its last report.
+pub(super) fn is_restored(pair: &Pair, report: &Report) -> bool {
+    let Some(last) = &pair.other else {
+        return false;
+    };
+    // A rollback keeps the incarnation, but is an obstacle until it is verified.
+    last.incarnation != report.incarnation || last.obstacle != report.obstacle
 }
 
 fn step_down(own: &mut Position) {

@@ -119,6 +119,12 @@ impl Document {
         entries.into_keys().collect()
     }
 
+    /// Returns whether this is an index of which no platform is left.
+    pub(crate) fn omits_everything(&self) -> bool {
+        let omitted = self.omitted_children();
+        !omitted.is_empty() && self.children().all(|child| omitted.contains(child))
+    }
+
     /// Returns the config and the layers.
     pub(crate) fn blobs(&self) -> impl Iterator<Item = (&Digest, Blob)> {
         let contents = self.manifest.requirements().into_iter();

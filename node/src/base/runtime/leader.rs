@@ -8,7 +8,7 @@ use std::time::Duration;
 use roadstead_cluster::Metadata;
 use roadstead_cluster::conditions::Board;
 use roadstead_storage::Backoff;
-use tokio::time::sleep;
+use tokio::time::timeout;
 
 use super::polling::next_poll;
 use crate::base::conditions::Job;
@@ -34,6 +34,11 @@ pub(crate) trait LeaderWorker: Send + 'static {
     /// Called before the first step of each term. Another leader may have made progress since the
     /// previous step, so cached positions must be discarded here.
     fn elected(&mut self) {}
+
+    /// Completes when a failed step should be retried before its delay has passed.
+    fn woken(&self) -> impl Future<Output = ()> + Send {
+        std::future::pending()
+    }
 
     /// Does a bounded amount of work and returns the delay before the next step. See [`next_poll`].
     fn step(&mut self) -> impl Future<Output = Result<Duration, Source>> + Send;
@@ -70,12 +75,12 @@ where
         if let Some(job) = &job {
             job.record(&result);
         }
-        let pause = match result {
+        match result {
             Ok(delay) => {
                 if std::mem::take(&mut failures) > 0 {
                     tracing::info!(worker = W::NAME, "background worker recovered");
                 }
-                next_poll(delay)
+                next_poll(delay).await;
             }
             Err(error) => {
                 // Log only once per outage.
@@ -88,10 +93,10 @@ where
                 }
                 let delay = backoff.delay(failures);
                 failures = failures.saturating_add(1);
-                sleep(delay)
+                // Either outcome ends the delay.
+                let _ = timeout(delay, worker.woken()).await;
             }
-        };
-        pause.await;
+        }
     }
 }
 

@@ -228,7 +228,8 @@ pub(super) async fn run(
     if is_adopted && ours.status.sites.is_empty() {
         print_note(
             "the pair now carries the accounts; stop the timer or CronJob that ran `roadstead accounts \
-             apply`, and delete its user and the robot that the rules used",
+             apply`, delete its user and the robot that the rules used, and apply the files of those \
+             rules no more",
         );
     }
     let (status, is_current) = settled(&ours.node, 1).await?;

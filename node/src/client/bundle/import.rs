@@ -389,6 +389,11 @@ impl<'a> Importer<'a> {
         if fate == Fate::Removed {
             return Ok(Err(Status::Expired.into()));
         }
+        let root = self.bundle.manifests.get(&image.root.digest);
+        if self.options.requires_pullable && root.is_some_and(|it| it.omits_everything()) {
+            let reason = "it is not pullable, because the bundle has none of its platforms";
+            return Err(Error::Image(reason.to_owned()));
+        }
         for digest in self.bundle.lost_manifests(image) {
             if self
                 .resolve(&Reference::Digest(digest.clone()))

@@ -316,13 +316,17 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// A push rule also copies the images that have lost their tag, and referrers without a subject.
+    /// A push rule also copies the images that have lost their tag, and referrers without a subject. A
+    /// pull rule only adds platforms to those that it has.
     fn untagged(&mut self) {
         let (source, terms) = (&self.listed.source, self.terms);
         let (held, mut roots) = (held(source, |_, _| true), Vec::new());
-        for (name, entry) in source.entries.iter().filter(|_| self.is_push()) {
+        for (name, entry) in &source.entries {
             let subject = entry.details.subject.as_ref();
             let is_selected = match terms.rule.filters_tags() {
+                _ if !self.is_push() => {
+                    self.listed.is_too_narrow(&entry.digest) && !held.contains(&entry.digest)
+                }
                 true => terms.earlier.contains(&entry.digest),
                 false => {
                     !held.contains(&entry.digest)

@@ -144,6 +144,10 @@ impl LeaderWorker for Follower {
     const HAS_OWN_CONDITION: bool = true;
     const RETRY_MAX: Duration = Duration::from_secs(30);
 
+    fn woken(&self) -> impl Future<Output = ()> + Send {
+        self.rule.has_succeeded.notified()
+    }
+
     async fn step(&mut self) -> Result<Duration, Source> {
         let rule = &Arc::clone(&self.rule);
         let (metadata, name) = (rule.local.metadata(), cursor_name(&rule.config.name));

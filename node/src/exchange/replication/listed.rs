@@ -98,6 +98,9 @@ impl Listed {
 
     /// Returns whether the target's copy of an image omits a platform that the rule selects.
     pub(super) fn is_too_narrow(&self, root: &Digest) -> bool {
+        if self.too_narrow.is_empty() {
+            return false;
+        }
         let (mut seen, mut pending) = (HashSet::new(), vec![root]);
         while let Some(digest) = pending.pop() {
             if self.too_narrow.contains(digest) {

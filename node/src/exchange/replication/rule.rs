@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use tokio::sync::Notify;
+
 use super::Error;
 use super::local::Local;
 use super::route::Route;
@@ -20,6 +22,8 @@ pub(crate) struct Rule {
     pub(super) route: Route,
     /// Set when something failed that the next reconciliation must repair.
     pub(super) needs_repair: AtomicBool,
+    /// Signals a reconciliation without failures.
+    pub(super) has_succeeded: Notify,
 }
 
 impl Rule {
@@ -31,6 +35,7 @@ impl Rule {
             remote: Arc::clone(&remote),
             route: Route::new(config, Box::new(local), remote),
             needs_repair: AtomicBool::new(false),
+            has_succeeded: Notify::new(),
         }
     }
 

@@ -79,6 +79,7 @@ impl Rule {
         match tally.error {
             Some(error) => self.record_failure(&tally.failed, error).await,
             None => {
+                self.has_succeeded.notify_one();
                 self.record(Reconciliation {
                     succeeded_unix_ms: unix_ms(),
                     ..Reconciliation::default()

@@ -20,6 +20,8 @@ pub(crate) struct Incomplete {
     pub(crate) digest: String,
     /// A description of the missing content.
     pub(crate) detail: String,
+    /// Whether it lacks only platforms that its copy has omitted.
+    pub(crate) is_omission: bool,
 }
 
 /// A scan of all tags, in steps.
@@ -79,8 +81,9 @@ fn check(view: &dyn View, repository: &str, tag: &str) -> Result<Option<Incomple
     let Some(row) = read::tag(view, repository, tag)? else {
         return Ok(None);
     };
-    let lacking = lacking(view, repository, &row.digest)?;
+    let (lacking, omits) = examine(view, repository, &row.digest)?;
     let detail = match &lacking[..] {
+        [] if omits => String::new(),
         [] => return Ok(None),
         [only] => only.clone(),
         [first, rest @ ..] => format!("{first}, and {} more", rest.len()),
@@ -90,12 +93,18 @@ fn check(view: &dyn View, repository: &str, tag: &str) -> Result<Option<Incomple
         tag: tag.to_owned(),
         digest: row.digest,
         detail,
+        is_omission: lacking.is_empty(),
     }))
 }
 
 /// Describes each absent or damaged part of an image. A platform that its copy omits is no part.
 pub(crate) fn lacking(view: &dyn View, repository: &str, root: &str) -> Result<Vec<String>, Fault> {
-    let (mut lacking, mut seen) = (Vec::new(), HashSet::new());
+    Ok(examine(view, repository, root)?.0)
+}
+
+/// Also returns whether the image's copy omits a platform.
+fn examine(view: &dyn View, repository: &str, root: &str) -> Result<(Vec<String>, bool), Fault> {
+    let (mut lacking, mut seen, mut omits) = (Vec::new(), HashSet::new(), false);
     let mut pending = vec![root.to_owned()];
     for _ in 0..IMAGE_MANIFESTS_MAX {
         let Some(digest) = pending.pop() else { break };
@@ -113,6 +122,7 @@ pub(crate) fn lacking(view: &dyn View, repository: &str, root: &str) -> Result<V
             continue;
         };
         let omitted = omitted::of_row(view, repository, &row)?;
+        omits |= !omitted.is_empty();
         for part in manifest.requirements() {
             let digest = part.digest.to_string();
             if part.is_optional
@@ -132,7 +142,7 @@ pub(crate) fn lacking(view: &dyn View, repository: &str, root: &str) -> Result<V
             }
         }
     }
-    Ok(lacking)
+    Ok((lacking, omits))
 }
 
 #[cfg(test)]

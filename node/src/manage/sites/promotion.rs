@@ -26,7 +26,7 @@ enum Step {
 }
 
 /// `pair` is the result of an exchange. `comparison` is the one that this promotion has requested, or 0.
-fn next_step(pair: &Pair, comparison: u64) -> Step {
+fn next_step(pair: &Pair, own_obstacle: &str, comparison: u64) -> Step {
     let (own, other, name) = (pair::own(pair), pair::other(pair), &pair.other_name);
     let refuse = |state: &str| {
         Step::Refuse(format!(
@@ -44,6 +44,10 @@ fn next_step(pair: &Pair, comparison: u64) -> Step {
     }
     if let Some(report) = pair.other.as_ref().filter(|it| !it.obstacle.is_empty()) {
         return Step::Obstacle(format!("{name} sends no accounts: {}", report.obstacle));
+    } else if !own_obstacle.is_empty() {
+        return Step::Obstacle(own_obstacle.to_owned());
+    } else if !own.warnings.is_empty() {
+        return Step::Obstacle(own.warnings.join("; "));
     } else if comparison == 0 {
         return Step::Compare;
     }
@@ -77,7 +81,11 @@ impl Sites {
         };
         while Instant::now() < deadline {
             let (pair, step) = match self.exchange().await {
-                Ok(pair) => (pair.clone(), next_step(&pair, response.comparison)),
+                Ok(pair) => {
+                    let own = self.report(&pair).await?;
+                    let step = next_step(&pair, &own.obstacle, response.comparison);
+                    (pair, step)
+                }
                 Err(failure) => (Pair::default(), Step::Obstacle(failure.to_string())),
             };
             match step {
@@ -195,7 +203,7 @@ mod tests {
             }),
             ..Pair::default()
         };
-        next_step(&pair, comparison)
+        next_step(&pair, "", comparison)
     }
 
     #[test]

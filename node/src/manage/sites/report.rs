@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use roadstead_cluster::metadata::pair;
+use roadstead_cluster::read;
 use roadstead_cluster::resources::Snapshot;
 use roadstead_proto::Algorithm;
 use roadstead_proto::rpc::resources::Kind;
@@ -10,7 +12,6 @@ use serde_json::{Value, json};
 
 use super::Sites;
 use crate::base::integrity::ownership;
-use crate::base::remote_registry::without_quotations;
 use crate::base::review;
 use crate::config::flat_keys::{HTPASSWD_HASHES, HTPASSWD_USERS};
 use crate::config::resources::settings;
@@ -82,19 +83,20 @@ impl Sites {
             None => Some("it is missing or invalid".to_owned()),
         };
         let keys = keys_of_rule(&resources, &pair.rule).unwrap_or_default();
-        let settings = self.metadata.board().settings();
+        let settings = self.metadata.read_rows(|view| read::settings(view))?;
+        let is_filled = progress.last_success_unix_ms >= pair.paired_at_unix_ms
+            && pair::own(pair).compared >= pair.refill;
         Ok(Report {
             obstacle: refusal
                 .map(|it| it.to_string())
                 .or(withheld)
                 .unwrap_or_default(),
-            image_lag_ms: (progress.last_success_unix_ms >= pair.paired_at_unix_ms)
-                .then_some(progress.lag_ms),
-            rule_error: waiting
-                .unwrap_or_else(|| without_quotations(&progress.last_error).to_owned()),
+            image_lag_ms: is_filled.then_some(progress.lag_ms),
+            rule_error: waiting.unwrap_or(progress.last_error),
+            incarnation: settings.unwrap_or_default().incarnation,
             is_filtered: keys["repositories"] != json!(["**"])
                 || FILTERS.iter().any(|key| !keys[key].is_null()),
-            settings: fingerprints(&settings, &resources),
+            settings: fingerprints(&self.metadata.board().settings(), &resources),
             ..Report::default()
         })
     }

@@ -14,7 +14,7 @@ use crate::base::format::{duration, time};
 /// A reason why a failover would lose something.
 #[derive(Debug)]
 pub(super) struct Problem {
-    /// Tells it from the others. Those of a rule have none, because the rule has its own condition.
+    /// Tells it from the others. It is absent if the problem has a condition of its own.
     pub(super) key: Option<&'static str>,
     pub(super) cause: String,
     pub(super) remedy: String,
@@ -46,7 +46,7 @@ impl Side<'_> {
         Site {
             name: self.name.to_owned(),
             role: match own.role() {
-                _ if self.at_unix_ms == 0 => "unknown",
+                _ if own.term < theirs.term => "unknown",
                 Role::Primary => "primary",
                 Role::Follower | Role::Yielding => "follower",
             }
@@ -129,7 +129,10 @@ impl Assessment {
             (Failure::Silent { .. }, false) => format!("if {other} is lost, {promote}"),
             (Failure::Unknown(_), true) => format!("{pair}, or `roadstead site unpair`"),
             (Failure::Unknown(_), false) => {
-                format!("if it was rebuilt, {promote}, and then {pair}")
+                format!(
+                    "if it was rebuilt or restored, {promote}, and then {pair}; if it was unpaired, run \
+                 `roadstead site unpair` here too"
+                )
             }
             (Failure::Blocked(_) | Failure::Local(_), _) => {
                 format!("until that is resolved, {own} cannot update its pair")
@@ -164,10 +167,10 @@ impl Assessment {
         let (name, as_of) = (follower.name, self.sites[index].accounts_as_of_unix_ms);
         let is_behind = follower.position.applied < primary.position.version;
         let since = as_of.max(primary.position.unconfirmed_since_unix_ms);
-        if !primary.report.obstacle.is_empty() {
-            let cause = format!("{} sends no accounts", primary.name);
-            self.add("accounts", cause, &primary.report.obstacle);
-        } else if is_behind && here.at_unix_ms.saturating_sub(since) > ACCOUNT_LAG_MS {
+        if primary.report.obstacle.is_empty()
+            && is_behind
+            && here.at_unix_ms.saturating_sub(since) > ACCOUNT_LAG_MS
+        {
             let cause = format!("{name} lacks the changes of accounts since {}", time(since));
             let remedy = format!("`roadstead site status --context {name}` shows why");
             self.add("accounts", cause, remedy);
@@ -209,7 +212,15 @@ impl Assessment {
     fn side(&mut self, from: &Side<'_>, to: &Side<'_>) {
         let (source, target) = (from.name, to.name);
         let remedy = format!("see `roadstead replication status --context {source}`");
-        let Report { rule_error, .. } = from.report;
+        let Report {
+            rule_error,
+            obstacle,
+            ..
+        } = from.report;
+        if !obstacle.is_empty() {
+            let cause = format!("{source} can neither send its accounts nor take over");
+            self.add(None, cause, obstacle);
+        }
         if !rule_error.is_empty() {
             self.add(
                 None,

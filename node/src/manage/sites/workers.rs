@@ -1,5 +1,5 @@
 //! The leader's two workers: one stays in contact with the other site, and one compares the images
-//! for a promotion.
+//! for a promotion or after an outage.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use roadstead_crash::bound;
 use roadstead_proto::rpc::replication;
 use roadstead_proto::rpc::resources::AppliedExport;
 use roadstead_proto::rpc::sites::change_pair::{Change, Compared};
+use roadstead_proto::rpc::state::Presence;
 use tokio::sync::mpsc;
 
 use super::Sites;
@@ -21,7 +22,6 @@ use crate::base::conditions::catalog::{EXPORT_OVERDUE, SITE_PAIR_FAILING};
 use crate::base::conditions::{self, CLUSTER, Found};
 use crate::base::error::Source;
 use crate::base::format::time;
-use crate::base::remote_registry::without_quotations;
 use crate::base::runtime::leader::LeaderWorker;
 use crate::content::audit::field;
 use crate::exchange::replication::Rule;
@@ -68,6 +68,10 @@ impl LeaderWorker for Poller {
         }
         conditions::raise_for(sites.metadata.board(), Self::NAME, found, CONDITION_TIME);
         if !self.since_unix_ms.contains_key("contact") {
+            if known.contains_key("contact") && pair.position.is_some() {
+                // After a long outage, both rules would wait long before they try again.
+                sites.change(Change::RequestComparison(Presence {})).await?;
+            }
             Box::pin(sites.follow_descriptions(&pair)).await?;
         }
         Ok(POLL_INTERVAL)
@@ -124,8 +128,7 @@ async fn compare(rule: &Rule) -> Result<String, Source> {
         let mut first = None;
         while let Some(change) = changes.recv().await {
             if matches!(change.action.as_str(), "fail" | "keep") && !change.error.is_empty() {
-                let reason = without_quotations(&change.error);
-                first.get_or_insert_with(|| format!("{}: {reason}", change.target));
+                first.get_or_insert_with(|| format!("{}: {}", change.target, change.error));
             }
         }
         first.unwrap_or_default()

@@ -111,7 +111,7 @@ fn trust_that_the_follower_withdraws_ends_at_both_sites() {
     }
     assert!(!session.is_signed_in());
     assert!(
-        east.must("audit list --user system:site")
+        east.must("audit list --output json")
             .contains("site=west revoke=dev")
     );
 

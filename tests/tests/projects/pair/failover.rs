@@ -3,7 +3,7 @@
 use roadstead_tests::proxy::Fault;
 use roadstead_tests::wait::{LONG, until};
 
-use super::{cut, heal, paired, settle};
+use super::{cut, heal, paired, run_pair, settle};
 use crate::auth::fixture::{PASSWORD, basic};
 use crate::projects::fixture::{apply_policy, project, user};
 use crate::restore::scenario::{accept, back_up, restore};
@@ -163,4 +163,41 @@ fn a_restored_primary_rewinds_nothing() {
     east.must("replication resume --yes");
     east.must("site promote");
     east.app().get_manifest("2").expect(200);
+}
+
+#[test]
+fn a_restored_follower_is_refilled_and_takes_over_only_after_its_review() {
+    let (east, mut west) = paired();
+    back_up(&west.node);
+    east.must("project remove-member shop gus");
+    east.app().push_image("2", 2);
+    settle(&west);
+    west.wait_for_tag("2", 200);
+    restore(&mut west.node, "backup --yes", 0);
+    west.run("verify");
+    west.must("replication resume --yes");
+    west.wait_for_tag("2", 200);
+
+    let checked = east.run("site status --check").expect_exit(8);
+    assert!(checked.stdout.contains("review-restore"), "{checked:?}");
+    west.run("site promote")
+        .expect_failure(7, &["review-restore"]);
+    accept(&west.node);
+    west.must("site promote");
+}
+
+#[test]
+fn a_site_that_is_restored_to_before_new_secrets_still_passes_on_revocations() {
+    let (mut east, west) = paired();
+    let (token, robot) = (east.token("dev"), east.robot("create ci --grant **:pull"));
+    settle(&west);
+    back_up(&east.node);
+    run_pair(&east, &west, "").expect_exit(0);
+    restore(&mut east.node, "backup --yes", 0);
+    east.run("verify");
+    east.must("user revoke dev");
+    east.must("robot delete ci");
+    until("west refuses both", LONG, || {
+        (!west.admits(&token) && !west.admits(&robot)).then_some(())
+    });
 }

@@ -20,12 +20,18 @@ fn one_command_shows_what_it_replaces_and_connects_both_directions() {
     west.must("image block shop/app:bad --reason leak");
     let (old, token) = (west.token("reader"), east.token("dev"));
     let robot = east.robot("create shop+ci --grant shop/**:push");
+    let revoked = east.token("writer");
+    west.must("user revoke writer");
+    let later = east.token("writer");
 
     let preview = run_pair(&east, &west, "--dry-run").expect_exit(0).stdout;
     assert!(preview.contains("west: delete Project lab"), "{preview}");
     assert!(west.must("site status").contains("not paired"));
     run_pair(&east, &west, "").expect_exit(0);
     assert!(west.admits(&robot) && west.admits(&token) && !west.admits(&old));
+    for site in [&east, &west] {
+        assert!(!site.admits(&revoked) && site.admits(&later));
+    }
     east.wait_for_tag("own", 200);
     west.wait_for_tag("1", 200);
     assert!(east.must("policy show").contains(blocked.as_str()));
@@ -148,7 +154,9 @@ fn a_wrong_request_changes_nothing() {
     let peer = format!("127.0.0.1:{}", free_port());
     let old = Setup::default().with("access", ACCESS).with(
         "cluster",
-        &format!("listen: {peer}\nmembers: [{peer}]\nfeaturelevel: 6"),
+        &format!(
+            "listen: {peer}\nmembers: [{peer}]\nfeaturelevel: 6\ndatadir: {{folder}}/metadata"
+        ),
     );
     run_pair(&east, &Site::start_with("old", old), "")
         .expect_failure(7, &["raise-feature-level 7"]);

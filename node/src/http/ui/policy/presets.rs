@@ -40,11 +40,12 @@ pub(in crate::http::ui) static PRESETS: [Preset; 2] = [
                 .required(),
             Field::new("keep.groups", "Only of the newest branches", Input::Number)
                 .hint("Older branches lose all their builds. Leave it empty to keep every branch"),
-            Field::new("except", "Except these tags", Input::List).hint("Such as `release-*`"),
+            Field::new("except", "Except these tags", Input::List).hint("They all stay. The suggestion covers the main branch, versions and dates"),
         ],
         rule: || {
             json!({
                 "tags": ["/^(?<group>.+)-[0-9a-f]{7,40}$/"],
+                "except": ["main-*", "master-*", "release-*", "*.*", "*-20??????*"],
                 "keep": { "last": 5, "per": "group", "groups": 20 },
             })
         },

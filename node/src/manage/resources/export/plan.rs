@@ -311,7 +311,7 @@ impl Plan {
             wanted = of_file;
         }
         if is_partial {
-            let warning = "`policy.file` differs from the export's policy, and stays in force; copy the file too";
+            let warning = "`policy.file` differs from the other site's policy, and stays in force; copy the file too";
             self.results.warnings.push(warning.to_owned());
         }
         let [before, after] =

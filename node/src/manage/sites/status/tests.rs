@@ -47,7 +47,8 @@ fn other(pair: &mut Pair) -> &mut Position {
 #[test]
 fn each_fault_is_one_problem() {
     type Edit = fn(&mut Pair);
-    let cases: [(Edit, Option<&str>); 10] = [
+    let cases: [(Edit, Option<&str>); 11] = [
+        (|it| report(it).obstacle.push('x'), Some("west can neither")),
         (|_| {}, None),
         (
             |it| (own(it).version, own(it).unconfirmed_since_unix_ms) = (NOW, NOW - 1_000),
