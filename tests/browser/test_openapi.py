@@ -14,7 +14,8 @@ from credentials import basic
 from showcase import PASSWORD, STEPS, USER, Showcase
 
 # The description cannot express every rule, such as that a pattern must lie within its project.
-EXCLUDED_CHECKS = "positive_data_acceptance"
+# The hooks turn every deletion into a dry run, after which the resource must still exist.
+EXCLUDED_CHECKS = "positive_data_acceptance,use_after_free"
 
 
 class OpenApi(unittest.TestCase):
