@@ -10,7 +10,7 @@ from browser import Browser, attribute
 from failure import require, until
 from operations import SKIPPED, operation
 from operations.second_site import FAILED, admits
-from operations.site_pair import REPOSITORY, PairedSite
+from operations.site_pair import PairedSite
 from servers import PROBLEMS_FOUND, REFUSED, Site, text
 from world import DEVELOPER
 
@@ -67,7 +67,7 @@ class Pair:
             self.withdrawn.append(self.valid.pop(owner))
 
     def create_robot(self):
-        arguments = ("robot", "create", f"r{len(self.valid) + len(self.withdrawn)}", "--grant=pair/**:pull")
+        arguments = ("robot", "create", f"r{len(self.valid) + len(self.withdrawn)}", "--grant=local/**:pull")
         refusal = self.follower.admin(*arguments, allow=(REFUSED,))
         require(self.primary.name in refusal.stderr, f"{self.follower.name} does not name the primary: {refusal}")
         login = self.primary.json(*arguments)
@@ -94,7 +94,7 @@ class Pair:
         for _ in range(2):
             self.change(self.primary)
         lost.start()
-        require(not any(admits(lost, it, REPOSITORY) for it in self.withdrawn), f"{lost.name} returns with revoked secrets")
+        require(not any(admits(lost, it) for it in self.withdrawn), f"{lost.name} returns with revoked secrets")
 
     def require_agreement(self):
         def is_proven():
@@ -107,9 +107,9 @@ class Pair:
         until(f"{self.follower.name} can take over", is_proven)
         for site in self.sites:
             require({tag: site.has(tag) for tag in self.tags} == self.tags, f"{site.name} must have the tags {self.tags}")
-            refused = [owner for owner, header in self.valid.items() if not admits(site, header, REPOSITORY)]
+            refused = [owner for owner, header in self.valid.items() if not admits(site, header)]
             require(not refused, f"{site.name} refuses {refused}")
-            require(not any(admits(site, it, REPOSITORY) for it in self.withdrawn), f"{site.name} admits a revoked secret")
+            require(not any(admits(site, it) for it in self.withdrawn), f"{site.name} admits a revoked secret")
 
     def close(self):
         for site in self.sites:
