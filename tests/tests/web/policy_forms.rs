@@ -190,7 +190,11 @@ fn the_retention_form_offers_releases_and_branches_without_an_expression() {
     ] {
         assert!(text(&choices).contains(&format!("preset={preset}")));
         let path = format!("{REGISTRY}?rule=retention&preset={preset}");
-        assert!(!text(&admin.get(&path)).contains("name=\"tags\""));
+        let form = admin.get(&path);
+        assert!(!text(&form).contains("name=\"tags\""));
+        let except = (preset == "branches").then(|| attribute(&form, "name=\"except\" value"));
+        let mut fields = fields.to_vec();
+        fields.extend(except.as_deref().map(|it| ("except", it)));
         let preview = edit(
             &mut admin,
             &path,

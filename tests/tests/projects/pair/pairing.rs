@@ -93,9 +93,11 @@ fn the_status_names_what_differs_and_the_check_fails_for_it() {
 
     let layer = east.app().push_image("2", 2).layers[0].clone();
     west.wait_for_tag("2", 200);
-    // The rule would repair what the check finds.
+    // Either site would repair what the check finds.
     west.link
         .inject(|it| it.path.contains("/uploads/").then_some(Fault::Error));
+    east.link
+        .inject(|it| it.path.contains("/blobs/").then_some(Fault::Error));
     while let Some(file) = find(&west.node.data(), &layer) {
         std::fs::remove_file(file).expect("a writable store");
     }
