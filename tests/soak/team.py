@@ -91,7 +91,8 @@ class Team:
 
     def remove(self):
         """Leaves nothing that a later restore could bring back."""
-        for name in sorted(self._projects, reverse=True):
+        # The outer project goes first, because deleting a nested one could publish its images.
+        for name in sorted(self._projects):
             self.site.admin("project", "delete", name, allow=(NOT_FOUND,))
         for name in sorted(self._repositories):
             self.site.admin("repository", "delete", name, "--purge", "--yes", allow=(NOT_FOUND,))
