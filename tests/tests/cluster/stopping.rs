@@ -133,7 +133,7 @@ fn a_node_finishes_its_transfers_as_a_voter_before_it_is_removed() {
         let via = &group.nodes[leader];
         let removal = scope.spawn(|| run_cli(via, &["cluster", "remove", &id]));
         until("it is being removed", LONG, || {
-            let status = run_cli(via, &["cluster", "status"]).stdout;
+            let status = run_cli_json(via, &["cluster", "status"]).to_string();
             status.contains("node_draining").then_some(())
         });
         group.nodes[leaving]

@@ -54,7 +54,11 @@ fn a_local_setup_is_private_and_serves_a_team() {
     };
     login(port).expect_failure(6, &["not an admin API endpoint", "5055"]);
     login(admin).expect_exit(0);
-    run("doctor").expect_exit(0);
+    // The disks are those of the test machine, and may be nearly full.
+    let report = run("doctor").stdout;
+    let mut errors = report.lines().filter(|line| line.starts_with("error"));
+    assert!(errors.all(|line| line.contains("disks:")), "{report}");
+    assert!(report.contains("ok       access"), "{report}");
 
     let added = run("user create alice --output json").expect_exit(0).stdout;
     let added: serde_json::Value = serde_json::from_str(&added).unwrap();

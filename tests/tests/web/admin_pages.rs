@@ -189,14 +189,20 @@ fn an_administrator_sees_an_error_on_every_page() {
     let client = user(&registry, "admin");
     client.repository("team/app").push_image("1", 1);
     let mut visitor = sign_in(&registry, "admin");
-    assert!(!page(&mut visitor, "/ui/").contains("needs attention"));
+    // The disk is that of the test machine, and may be nearly full.
+    let has_full_disk = admin(&registry, "doctor").stdout.contains("error    disks");
+    let (before, after) = match has_full_disk {
+        true => ("See all", "2 errors"),
+        false => ("needs attention", "1 error"),
+    };
+    assert!(!page(&mut visitor, "/ui/").contains(before));
     std::fs::remove_file(&registry.digests()[0].0).unwrap();
     admin(&registry, "verify");
     eventually("the error is shown", || {
-        page(&mut visitor, "/ui/r/team/app").contains("needs attention")
+        page(&mut visitor, "/ui/r/team/app").contains(before)
     });
     let overview = page(&mut visitor, "/ui/admin");
-    assert_shows(&overview, &["1 error", "Integrity</cite> in the manual"]);
+    assert_shows(&overview, &[after, "Integrity</cite> in the manual"]);
     assert!(!overview.contains('`'));
     assert!(!page(&mut sign_in(&registry, "owner"), "/ui/").contains("needs attention"));
 }
