@@ -31,7 +31,8 @@ pub(super) fn verify(
         hash: request.hash,
         bytes_per_second,
     };
-    let (verifier, metrics) = (tools.verifier.clone(), Arc::clone(&tools.metrics));
+    let (mut verifier, metrics) = (tools.verifier.clone(), Arc::clone(&tools.metrics));
+    verifier.discards_unknown = request.discard_unknown;
     events(stopped, move |client| {
         run(verifier, metrics, wanted, client)
     })
@@ -128,7 +129,7 @@ async fn send(client: &EventSender<VerifyEvent>, event: RpcEvent) -> Result<(), 
 fn status(error: VerifyError) -> Status {
     match error {
         VerifyError::Abandoned => Status::cancelled(error.to_string()),
-        VerifyError::Alarm(_) | VerifyError::Outrun => {
+        VerifyError::Alarm(_) | VerifyError::Outrun | VerifyError::Diverged => {
             Status::failed_precondition(error.to_string())
         }
         VerifyError::Metadata(error) => super::status::of_metadata(error),

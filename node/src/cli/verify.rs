@@ -30,6 +30,9 @@ pub(super) struct Arguments {
     /// Exit with code 8 if a tagged image names absent content, even if it is sparse on purpose.
     #[arg(long)]
     require_complete: bool,
+    /// After a rollback, give up the newer blobs, which garbage collection then deletes.
+    #[arg(long)]
+    discard_unknown: bool,
 }
 
 pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
@@ -38,6 +41,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let request = VerifyRequest {
         hash: arguments.hash,
         bytes_per_second: arguments.bytes_per_second,
+        discard_unknown: arguments.discard_unknown,
     };
     let response = node.client.verify(request).await;
     let mut events = response.map_err(|error| node.failed(&error))?.into_inner();

@@ -47,6 +47,8 @@ pub(crate) struct Verifier {
     // Whether the store belongs to this cluster. If so, its marker is checked, and a completed
     // verification lets a restored cluster delete again.
     is_owned: bool,
+    /// Whether the operator gives up the objects that diverged metadata does not know.
+    pub(crate) discards_unknown: bool,
 }
 
 /// The options of a verification.
@@ -83,6 +85,14 @@ pub(crate) enum VerifyError {
          then run `roadstead verify` on the other"
     )]
     Outrun,
+    /// The metadata has diverged, and confirming it would make garbage of newer pushes.
+    #[error(
+        "this metadata is a copy or was rolled back, and the store has objects that it does not \
+         know, so garbage collection stays suspended. To recover their images, stop the nodes and \
+         run `roadstead cluster restore --from-store`. To give them up, run `roadstead verify \
+         --discard-unknown`"
+    )]
+    Diverged,
     /// A metadata read or proposal failed.
     #[error("metadata error: {0}")]
     Metadata(#[from] roadstead_cluster::Error),
@@ -121,15 +131,20 @@ struct Checked {
 impl Verifier {
     /// Creates a verifier for a store that this cluster owns.
     pub(crate) fn new(tools: Tools) -> Self {
-        let is_owned = true;
-        Self { tools, is_owned }
+        Self {
+            tools,
+            is_owned: true,
+            discards_unknown: false,
+        }
     }
 
     /// Creates a verifier for metadata that is being restored and does not own the store yet. The
     /// marker does not match, and no operator has reviewed the findings.
     pub(crate) fn for_restore(tools: Tools) -> Self {
-        let is_owned = false;
-        Self { tools, is_owned }
+        Self {
+            is_owned: false,
+            ..Self::new(tools)
+        }
     }
 
     /// Checks every blob, then scans for orphans, and streams findings to `events`. A restore skips
@@ -159,7 +174,7 @@ impl Verifier {
             self.objects(&mut report, events).await?;
             // Those blobs are marked damaged, but a failed listing leaves the comparison incomplete.
             if report.unreadable == unreadable_blobs {
-                self.confirm(&before).await?;
+                self.confirm(&before, &report).await?;
             }
         }
         emit(events, Event::Report(report)).await?;
@@ -233,13 +248,16 @@ impl Verifier {
 
     /// Records a successful verification, which a restored cluster needs before it deletes
     /// anything. Records nothing if verification became due only during the run.
-    async fn confirm(&self, before: &Settings) -> Result<(), VerifyError> {
+    async fn confirm(&self, before: &Settings, report: &Report) -> Result<(), VerifyError> {
         let outruns = before.outruns;
         if self.compare_heartbeats().await?.outruns != outruns {
             return Err(VerifyError::Outrun);
         }
         if !before.verify_due {
             return Ok(());
+        }
+        if outruns > 0 && report.orphans > 0 && !self.discards_unknown {
+            return Err(VerifyError::Diverged);
         }
         let confirm = Action::ConfirmVerified(ConfirmVerified { outruns });
         let response = self.tools.metadata.propose(confirm).await?;

@@ -53,7 +53,7 @@ fn assert_nothing_is_deleted(registry: &Registry) {
 }
 
 #[test]
-fn orphans_after_a_rollback_are_kept_until_an_operator_verifies() {
+fn orphans_after_a_rollback_are_kept_until_an_operator_gives_them_up() {
     let mut registry = prepare(Setup::default());
     registry.run();
     let before = push(&registry, "before", 1);
@@ -75,9 +75,10 @@ fn orphans_after_a_rollback_are_kept_until_an_operator_verifies() {
     let repository = registry.repository("copied/app");
     let pulled = repository.get_manifest("before").expect(200);
     assert_eq!(pulled.body, before.manifest.bytes());
+    let refused = run_cli(&registry, &["verify"]).expect_exit(7);
+    assert!(refused.stderr.contains("--discard-unknown"), "{refused:?}");
     assert_nothing_is_deleted(&registry);
-    // An operator who has reviewed the orphans with `verify` can have them deleted.
-    run_cli(&registry, &["verify"]).expect_exit(8);
+    run_cli(&registry, &["verify", "--discard-unknown"]).expect_exit(8);
     run_cli(&registry, &["gc", "run", "--sweep"]).expect_exit(0);
     until("it is collected", LONG, || {
         (registry.objects().finished == 2).then_some(())
@@ -116,7 +117,7 @@ fn nothing_is_deleted_while_a_copy_and_the_original_both_run() {
     // Keep the copy. The original's pushes since the divergence are now garbage.
     assert!(original.stop().success());
     until("the copy is alone", LONG, || {
-        (run_cli(&copied, &["verify"]).code == Some(8)).then_some(())
+        (run_cli(&copied, &["verify", "--discard-unknown"]).code == Some(8)).then_some(())
     });
     run_cli(&copied, &["gc", "run", "--sweep"]).expect_exit(0);
     until("it is collected", LONG, || {

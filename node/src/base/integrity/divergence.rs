@@ -63,8 +63,8 @@ pub(crate) async fn compare(
     tracing::error!(
         "metadata diverged from the object store: it is a copy or was rolled back. Garbage \
          collection is suspended. After a rollback, stop this node and recover the newer state \
-         with `roadstead cluster restore --from-store`. Only to keep this state and discard the \
-         other, stop any other registry that uses this store and run `roadstead verify`"
+         with `roadstead cluster restore --from-store`. To keep this state, stop any other \
+         registry that uses this store and run `roadstead verify`"
     );
     let change = ChangeSettings {
         heartbeat: Some(last),
