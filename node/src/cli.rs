@@ -17,6 +17,7 @@ mod credential_provider;
 mod denied;
 mod doctor;
 mod examples;
+mod exceptions;
 mod export;
 mod garbage_collect;
 mod grammar;
@@ -45,11 +46,13 @@ mod resources;
 mod retention;
 mod robots;
 mod scanner;
+mod scope;
 mod site;
 mod store;
 mod table;
 mod tags;
 mod tls_files;
+mod tokens;
 mod trash;
 mod upgrade_steps;
 mod uploads;
@@ -180,6 +183,8 @@ enum Command {
     Robot(robots::Arguments),
     /// Manage users, their sessions and their personal tokens.
     User(users::Arguments),
+    /// Manage your own personal tokens.
+    Token(tokens::Arguments),
     /// Test access rules.
     Access(access::Arguments),
     /// Check a running registry, and print a remedy for each problem.
@@ -274,6 +279,7 @@ fn dispatch(arguments: Vec<OsString>) -> ExitCode {
         Command::Repository(arguments) => remote::run(repositories::run(arguments)),
         Command::Robot(arguments) => remote::run(robots::run(arguments)),
         Command::User(arguments) => remote::run(users::run(arguments)),
+        Command::Token(arguments) => remote::run(tokens::run(arguments)),
         Command::Access(arguments) => remote::run(access::run(arguments)),
         Command::Tag(arguments) => remote::run(tags::run(arguments)),
         Command::Image(arguments) => remote::run(images::run(arguments)),

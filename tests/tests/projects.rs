@@ -13,6 +13,7 @@ pub(crate) mod pair;
 mod policy;
 mod roles;
 mod second_site;
+mod small_changes;
 mod users;
 mod verbs;
 mod webhooks;

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use roadstead_proto::rpc::admin::credentials_server::Credentials;
 use roadstead_proto::rpc::admin::{
-    ChangePasswordRequest, ChangePasswordResponse, OverlapRobotSecretRequest, RenewRequest,
-    Renewal, RobotCredential,
+    ChangePasswordRequest, ChangePasswordResponse, CreateTokenRequest, NewToken,
+    OverlapRobotSecretRequest, RenewRequest, Renewal, RobotCredential,
 };
+use roadstead_proto::rpc::state::Grant;
 use tonic::{Request, Response, Status};
 
 use super::members::principal;
@@ -47,6 +48,28 @@ impl Credentials for Service {
                 .rotate_robot(&principal, rotation, request.overlap_ms)
                 .await?,
         ))
+    }
+
+    async fn create_token(&self, request: Request<CreateTokenRequest>) -> RpcResult<NewToken> {
+        let (principal, request) = (principal(&request)?, request.into_inner());
+        // A token must not create its own successor.
+        let session = principal.session().zip(self.1.as_ref());
+        let (session, accounts) = session.ok_or_else(needs_login)?;
+        let lifetime = request.lifetime_ms.map(Duration::from_millis);
+        let lifetime = lifetime.unwrap_or_else(|| accounts.usual_token_lifetime());
+        let limits = request.limits.into_iter().map(|limit| Grant {
+            repository: limit.repository,
+            actions: limit.actions,
+        });
+        let created = accounts.create_token(
+            &session,
+            request.description.trim(),
+            lifetime,
+            limits.collect(),
+        );
+        Ok(Response::new(NewToken {
+            secret: created.await.map_err(sessions::failed)?,
+        }))
     }
 
     async fn renew_token(&self, request: Request<RenewRequest>) -> RpcResult<Renewal> {

@@ -113,6 +113,7 @@ pub(super) const SERVICES: &[(&str, Methods)] = &[
     ("roadstead.admin.v1.Credentials", &[
         ("RenewRobot", or_member(ADMIN_LOGIN), Any),
         ("OverlapRobotSecret", or_member(ADMIN_LOGIN), Any),
+        ("CreateToken", or_member(VIEWER), Any),
         ("RenewToken", or_member(VIEWER), Any),
         ("ChangePassword", or_member(VIEWER), Any),
     ]),

@@ -46,7 +46,11 @@ impl policies_server::Policies for Service {
         &self,
         request: Request<ApplyPolicyRequest>,
     ) -> RpcResult<ApplyPolicyResponse> {
-        let ApplyPolicyRequest { policy, dry_run } = request.into_inner();
+        let ApplyPolicyRequest {
+            policy,
+            dry_run,
+            revision,
+        } = request.into_inner();
         let mut document = policy.ok_or_else(|| Status::invalid_argument("policy is missing"))?;
         policy_document::validate(&document).map_err(Status::invalid_argument)?;
         if let (Some(file), false) = (&self.policies.file, dry_run) {
@@ -60,6 +64,11 @@ impl policies_server::Policies for Service {
         allowed.map_err(status::of_metadata)?;
         let _turn = self.policies.turn.lock().await;
         let stored = self.current().await?;
+        if revision.is_some_and(|read| read != stored.revision) {
+            return Err(Status::aborted(
+                "the policy has changed meanwhile; try again",
+            ));
+        }
         let exceeded = self
             .tools
             .metadata

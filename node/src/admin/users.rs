@@ -29,7 +29,8 @@ use crate::manage::resources::Resources;
 const PAGE_MAX: usize = 40;
 
 const USER_UNKNOWN: &str = "user not found; see `roadstead user list`";
-const TOKEN_UNKNOWN: &str = "personal token not found; see `roadstead user show`";
+const TOKEN_UNKNOWN: &str =
+    "personal token not found; see `roadstead token list` or `roadstead user show`";
 
 #[derive(Debug)]
 pub(super) struct Service(pub(super) Metadata, pub(super) Resources);

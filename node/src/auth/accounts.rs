@@ -466,7 +466,7 @@ impl Accounts {
         lifetime: Option<Duration>,
     ) -> Result<u64, AccountError> {
         let longest = self.users.personal_token_lifetime;
-        let lifetime = lifetime.unwrap_or(super::limits::ROBOT_LIFETIME.min(longest));
+        let lifetime = lifetime.unwrap_or_else(|| self.usual_token_lifetime());
         if lifetime.is_zero() || lifetime > longest {
             return Err(AccountError::Lifetime);
         }
@@ -478,6 +478,11 @@ impl Accounts {
         };
         self.change(user, Change::RenewToken(token)).await?;
         Ok(expires_at_unix_ms)
+    }
+
+    /// Returns the lifetime of a token whose user names none.
+    pub(crate) fn usual_token_lifetime(&self) -> Duration {
+        super::limits::ROBOT_LIFETIME.min(self.users.personal_token_lifetime)
     }
 
     pub(crate) async fn revoke_token(

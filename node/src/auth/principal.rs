@@ -240,6 +240,18 @@ impl Principal {
         }
     }
 
+    /// The session that the client presented, if it did not present a token instead.
+    pub(crate) fn session(&self) -> Option<super::accounts::Holder> {
+        match (&self.identity, &self.proof, &self.token) {
+            (Identity::User(user), Proof::Session(id), None) => Some(super::accounts::Holder {
+                user: Arc::clone(user),
+                credential_id: id.clone(),
+                limits: None,
+            }),
+            _ => None,
+        }
+    }
+
     /// Whether anonymous clients may pull from the repository.
     pub(crate) fn is_public(&self, repository: &str) -> bool {
         let rules = self.rules.as_ref();

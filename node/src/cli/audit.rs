@@ -39,7 +39,7 @@ enum Command {
     /// JSON output includes them. Pulls are only in each node's access log.
     List {
         /// Show only this project, or repositories that match this name or glob.
-        #[arg(long, value_name = "GLOB")]
+        #[arg(long, visible_alias = "project", value_name = "GLOB")]
         repository: Option<String>,
         /// Show only this user.
         #[arg(long)]

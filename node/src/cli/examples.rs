@@ -20,6 +20,7 @@ apply -f registry/ --prune --dry-run
 get projects -o yaml
 get project shop -o yaml
 project create shop --owner alice --quota 100GiB
+project update shop --quota 200GiB
 project list
 project show shop
 project delete shop --dry-run
@@ -29,6 +30,7 @@ project remove-member shop bob
 group list
 group show developers
 group create developers --member alice --member ldap:bob
+group update developers --description 'All developers'
 group delete developers
 group add-member developers carol
 group remove-member developers carol
@@ -106,9 +108,12 @@ retention preview
 retention run
 usage team
 audit list --repository team/app --since 24h
+policy add-exception CVE-2021-44228 --project shop --until 2027-03-01 --reason 'not reachable'
+policy remove-exception CVE-2021-44228
 webhook list
 webhook show shop+ci
 webhook create shop+ci --url https://ci.example.com/events --action push
+webhook update shop+ci --disabled
 webhook delete shop+ci
 webhook status
 webhook deliveries shop+ci
@@ -117,6 +122,7 @@ webhook skip scanner --all
 replication list
 replication show backup
 replication create backup --direction push --url https://backup.example.com --repository 'prod/**'
+replication update backup --manual=false
 replication delete backup
 replication status
 replication run backup --dry-run
@@ -133,17 +139,23 @@ accounts apply accounts.json --context west --dry-run
 upstream list
 upstream show docker.io
 upstream create docker.io --url https://registry-1.docker.io --username example --password-stdin < token.txt
+upstream update docker.io --password-stdin < token.txt
 upstream delete docker.io
 upstream test docker.io --image library/alpine:latest
 upload list
 upload cancel 0b7c1e52-6f0d-4a3b-9c58-2d41e7a6f913
 robot create ci --grant 'team/**:pull,push' --expires 30d
+robot update ci --grant 'team/**:pull'
 robot list
 robot show ci
 robot rotate ci --expires 90d
 robot renew ci --expires 90d
 robot delete ci
 user create alice
+user update alice --disabled
+token list
+token create laptop --expires 30d
+token delete 3f2a9c1e
 user delete alice
 user list --all
 user show alice

@@ -52,7 +52,7 @@ enum Command {
     Block(block::Arguments),
     /// Allow pulls of an image that `image block` has blocked.
     Unblock {
-        /// REPOSITORY:TAG or REPOSITORY@DIGEST.
+        /// REPOSITORY:TAG, REPOSITORY@DIGEST or a digest.
         image: String,
     },
     /// Move images to the trash, each with all its tags, platforms and attachments.

@@ -41,9 +41,8 @@ enum Command {
         /// The user or robot that may report over HTTP, as it signs in.
         #[arg(long, value_name = "NAME")]
         identity: Option<String>,
-        /// Repositories in which its reports protect images. Can be repeated.
-        #[arg(long, value_name = "PATTERN")]
-        repository: Vec<String>,
+        #[command(flatten)]
+        scope: super::scope::Scope,
         /// Time without a report after which the source counts as silent. Initially 1h.
         #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
         silent_after: Option<Duration>,
@@ -79,7 +78,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
         Command::Bind {
             name,
             identity,
-            repository,
+            scope,
             silent_after,
         } => {
             let sources = client
@@ -95,7 +94,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             let request = BindSourceRequest {
                 name,
                 identity: identity.unwrap_or(former.identity),
-                repositories: present(repository).unwrap_or(former.repositories),
+                repositories: present(scope.patterns()).unwrap_or(former.repositories),
                 silent_after_ms: silent_after.map_or(former.silent_after_ms, milliseconds),
             };
             let source = client

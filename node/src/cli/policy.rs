@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::format::time;
 use super::remote::{CliError, EXIT_CODES, Node, Options, print_either};
-use super::{denied, retention, usage};
+use super::{denied, exceptions, retention, usage};
 use crate::config::policy_document;
 
 #[derive(Debug, Args)]
@@ -40,11 +40,20 @@ enum Command {
     },
     /// Print the policy in the format that `apply` reads.
     Show,
+    /// Let images with a vulnerability be pulled until a date, or change such an exception.
+    ///
+    /// It goes into the rules of the projects that contain the repositories. An administrator's
+    /// exception also goes into the global rules.
+    AddException(exceptions::Addition),
+    /// Remove an exception, from the named repositories or from all.
+    RemoveException(exceptions::Selection),
 }
 
 pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
     match command {
         Command::Apply { file, dry_run } => apply(&options, load(&file)?, dry_run).await,
+        Command::AddException(addition) => exceptions::add(&options, addition).await,
+        Command::RemoveException(selection) => exceptions::remove(&options, selection).await,
         Command::Show => show(&options).await,
     }
 }
@@ -114,6 +123,7 @@ pub(super) async fn change(
     let request = ApplyPolicyRequest {
         policy: Some(policy.clone()),
         dry_run,
+        revision: None,
     };
     let mut client = PoliciesClient::new(node.channel.clone());
     let response = client.apply_policy(request).await;

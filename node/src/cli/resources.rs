@@ -2,6 +2,7 @@
 
 pub(super) mod accounts;
 mod creation;
+pub(super) mod edit;
 mod effects;
 pub(super) mod files;
 pub(super) mod kinds;
@@ -9,6 +10,7 @@ mod listing;
 pub(super) mod members;
 mod only_retention;
 pub(super) mod policies;
+mod update;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -31,7 +31,7 @@ enum Command {
     /// List the tags that retention would remove now and those that it keeps, each with the reason.
     Preview {
         /// Only this project, or repositories that match this name or pattern.
-        #[arg(long, value_name = "PATTERN")]
+        #[arg(long, visible_alias = "project", value_name = "PATTERN")]
         repository: Option<String>,
         /// Evaluate this policy document, or the projects in this file, instead of the stored rules.
         #[arg(long, value_name = "FILE")]

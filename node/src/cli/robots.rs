@@ -80,7 +80,7 @@ enum Command {
     },
 }
 
-fn grant(text: &str) -> Result<RobotGrant, String> {
+pub(super) fn grant(text: &str) -> Result<RobotGrant, String> {
     let (repository, actions) = text
         .rsplit_once(':')
         .ok_or("expected PATTERN:ACTIONS, as in 'team/**:pull,push'")?;
@@ -92,7 +92,7 @@ fn grant(text: &str) -> Result<RobotGrant, String> {
     })
 }
 
-fn lifetime_ms(text: &str) -> Result<u64, &'static str> {
+pub(super) fn lifetime_ms(text: &str) -> Result<u64, &'static str> {
     match humantime::parse_duration(text).map(milliseconds) {
         Ok(lifetime @ 1..) => Ok(lifetime),
         _ if text == "never" => Ok(0),
@@ -126,9 +126,14 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
         }
         Command::Show { name } => {
             let mut robots = list(&node).await?;
+            let suffix = format!("+{name}");
+            let similar = robots.iter().find(|robot| robot.name.ends_with(&suffix));
+            let advice = similar.map_or("see `roadstead robot list`".to_owned(), |robot| {
+                format!("did you mean {}?", robot.name)
+            });
             robots.retain(|robot| robot.name == account_name(&name));
             let (documents, text) = render(&robots);
-            let missing = format!("robot account {name} not found; see `roadstead robot list`");
+            let missing = format!("robot account {name} not found; {advice}");
             let document = documents
                 .first()
                 .ok_or_else(|| CliError::not_found(missing))?;
@@ -159,15 +164,19 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             print_credential(options.output, response.map_err(failed)?.get_ref())
         }
         Command::Renew { name, expires } => {
-            let renewed = CredentialsClient::new(node.channel.clone())
-                .renew_robot(RenewRequest {
-                    name,
-                    lifetime_ms: expires,
-                })
-                .await;
-            print_renewal(options.output, renewed.map_err(failed)?.into_inner())
+            print_renewal(options.output, renew(&node, name, expires).await?)
         }
     }
+}
+
+pub(super) async fn renew(
+    node: &Node,
+    name: String,
+    lifetime_ms: Option<u64>,
+) -> Result<Renewal, CliError> {
+    let mut client = CredentialsClient::new(node.channel.clone());
+    let renewed = client.renew_robot(RenewRequest { name, lifetime_ms }).await;
+    Ok(renewed.map_err(|it| node.failed(&it))?.into_inner())
 }
 
 /// Warns before a rotation ends the overlap of an earlier one, and asks on a terminal.
@@ -201,7 +210,7 @@ pub(super) async fn list(node: &Node) -> Result<Vec<Robot>, CliError> {
     }
 }
 
-fn expiry(unix_ms: u64) -> String {
+pub(super) fn expiry(unix_ms: u64) -> String {
     if unix_ms == 0 {
         "never".to_owned()
     } else {

@@ -8,23 +8,21 @@ use console::Term;
 use roadstead_cluster::metadata::pushes::WORKLOAD_PREFIX;
 use roadstead_cluster::milliseconds;
 use roadstead_proto::rpc::admin::credentials_client::CredentialsClient;
-use roadstead_proto::rpc::admin::sessions_client::SessionsClient;
 use roadstead_proto::rpc::admin::users_client::UsersClient;
 use roadstead_proto::rpc::admin::{
-    ChangePasswordRequest, ForgetUserRequest, GetIdentityRequest, GetUserRequest, ListUsersRequest,
-    RenewRequest, RevokeUserCredentialsRequest, Robot, User,
+    ChangePasswordRequest, ForgetUserRequest, GetUserRequest, ListUsersRequest, RenewRequest,
+    RevokeUserCredentialsRequest, Robot, User,
 };
 use roadstead_proto::rpc::resources::Kind;
 use roadstead_proto::rpc::resources::resource::Spec;
 use serde_json::{Value, json};
 use tonic::Code;
 
-use super::audit::or_dash;
 use super::format::time;
 use super::prompt::Confirmation;
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
-use super::robots;
 use super::table::{Table, left};
+use super::{robots, tokens};
 use crate::base::task::spawn_blocking;
 use crate::config::sign_in::Namespace;
 use crate::config::text::secret_line;
@@ -83,7 +81,7 @@ enum Command {
     },
     /// Give one of your personal tokens a new lifetime, and keep its secret.
     Renew {
-        /// Token ID, as in `user show`.
+        /// Token ID, as in `token list`.
         token: String,
         /// New lifetime from now [default: 90d, or the longest allowed].
         #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
@@ -135,22 +133,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             token: Some(id),
             confirmation,
             ..
-        } => {
-            let question = format!("Revoke the personal token {id} of {name}?");
-            confirmation.ask(&question).await?;
-            let document = json!({ "name": name, "token_id": id, "is_revoked": true });
-            let text = format!("personal token {id} of {name} revoked");
-            let request = RevokeUserCredentialsRequest {
-                name,
-                token_id: Some(id),
-                only_this_name: true,
-            };
-            client
-                .revoke_user_credentials(request)
-                .await
-                .map_err(failed)?;
-            print_either(options.output, &document, &text)
-        }
+        } => tokens::revoke(&node, options.output, name, id, confirmation).await,
         Command::Revoke {
             name: Some(name),
             confirmation,
@@ -311,11 +294,7 @@ async fn revoke_many(node: &Node, output: Output, prefix: &str) -> Result<(), Cl
         user.name.starts_with(prefix) && (is_paired || user.sessions > 0 || !user.tokens.is_empty())
     });
     let names = Vec::from_iter(users.into_iter().map(|user| user.name));
-    let mut sessions = SessionsClient::new(node.channel.clone());
-    let identity = sessions.get_identity(GetIdentityRequest {}).await;
-    let caller = identity
-        .map(|response| response.into_inner().user)
-        .unwrap_or_default();
+    let caller = node.identity().await.unwrap_or_default().user;
     for name in names.iter().filter(|name| **name != caller) {
         revoke_name(node, name).await?;
     }
@@ -392,17 +371,6 @@ fn print_with_robots(
 }
 
 fn document(user: &User) -> Value {
-    let tokens = user.tokens.iter().map(|token| {
-        json!({
-            "id": token.id,
-            "description": token.description,
-            "created_at_unix_ms": token.created_at_unix_ms,
-            "expires_at_unix_ms": token.expires_at_unix_ms,
-            "is_expired": token.is_expired,
-            "last_used_unix_ms": (token.last_used_unix_ms > 0).then_some(token.last_used_unix_ms),
-            "limits": token.limits,
-        })
-    });
     json!({
         "name": user.name,
         "groups": user.groups,
@@ -410,7 +378,7 @@ fn document(user: &User) -> Value {
         "paused_because": Some(&user.paused_because).filter(|reason| !reason.is_empty()),
         "signed_in_at_unix_ms": user.signed_in_at_unix_ms,
         "sessions": user.sessions,
-        "tokens": tokens.collect::<Value>(),
+        "tokens": tokens::documents(&user.tokens),
     })
 }
 
@@ -455,27 +423,6 @@ fn print_user(output: Output, user: &User) -> Result<(), CliError> {
     }
     facts.field("last sign-in", time(user.signed_in_at_unix_ms));
     facts.field("sessions", user.sessions.to_string());
-    let mut tokens = Table::new(
-        &[
-            "TOKEN",
-            "CREATED",
-            "EXPIRES",
-            "LAST USED",
-            "LIMITS",
-            "DESCRIPTION",
-        ]
-        .map(left),
-    );
-    for token in &user.tokens {
-        let note = if token.is_expired { " (expired)" } else { "" };
-        tokens.row([
-            token.id.clone(),
-            time(token.created_at_unix_ms),
-            time(token.expires_at_unix_ms) + note,
-            time(token.last_used_unix_ms),
-            or_dash(&token.limits.join(" ")),
-            token.description.clone(),
-        ]);
-    }
+    let tokens = tokens::table(&user.tokens);
     print_either(output, &document(user), &format!("{facts}\n\n{tokens}"))
 }

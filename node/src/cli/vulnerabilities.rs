@@ -52,8 +52,8 @@ enum Command {
         /// ID of a vulnerability or an advisory, such as CVE-2021-44228, or part of the name of a
         /// package or its source package.
         id: String,
-        /// Search only the repositories that match this pattern.
-        #[arg(long, value_name = "PATTERN")]
+        /// Search only this project, or repositories that match this name or pattern.
+        #[arg(long, visible_alias = "project", value_name = "PATTERN")]
         repository: Option<String>,
         /// List only images in use.
         #[arg(long)]

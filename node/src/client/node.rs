@@ -5,9 +5,9 @@ use std::ffi::OsStr;
 use std::net::ToSocketAddrs;
 use std::os::unix::ffi::OsStrExt;
 
-use roadstead_proto::rpc::admin::GetIdentityRequest;
 use roadstead_proto::rpc::admin::administration_client::AdministrationClient;
 use roadstead_proto::rpc::admin::sessions_client::SessionsClient;
+use roadstead_proto::rpc::admin::{CallerIdentity, GetIdentityRequest};
 use roadstead_proto::rpc::resources::resources_client::ResourcesClient;
 use roadstead_proto::rpc::resources::{Entry, Kind, ListResourcesRequest};
 use tonic::{Code, Status, TimeoutExpired};
@@ -152,6 +152,13 @@ impl Node {
             Code::InvalidArgument => CliError::config(status.message()),
             _ => self.failed(status),
         }
+    }
+
+    /// Returns the user and the role with which the node sees this client.
+    pub(crate) async fn identity(&self) -> Result<CallerIdentity, CliError> {
+        let mut client = SessionsClient::new(self.channel.clone());
+        let identity = client.get_identity(GetIdentityRequest {}).await;
+        Ok(identity.map_err(|it| self.failed(&it))?.into_inner())
     }
 
     pub(crate) fn resources(&self) -> ResourcesClient<Channel> {

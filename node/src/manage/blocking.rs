@@ -11,7 +11,7 @@ use roadstead_proto::rpc::policy::Policy;
 use crate::base::error::{OperationError, RegistryError};
 use crate::base::remote_registry::Document;
 use crate::config::policy_document;
-use crate::content::image_deletion::{Target, Version};
+use crate::content::image_deletion::{ShortDigest, Target, Version};
 use crate::content::registry::{WriteAccess, attachments};
 use crate::maintenance::repository_policy::{Policies, blocks};
 
@@ -101,7 +101,23 @@ impl Blocker {
     ) -> Result<UnblockImageResponse, OperationError> {
         let _turn = self.policies.turn.lock().await;
         let mut policy = self.policies.current().await?.policy.unwrap_or_default();
-        let (name, digest) = self.resolve(image, &policy).await?;
+        // A block covers every repository, so its digest is enough to name it.
+        let (name, digest) = if let Ok(short) = image.trim_start_matches('@').parse::<ShortDigest>()
+        {
+            let search = |_: &dyn View, start: &str| {
+                let blocked = blocks::images(&policy).filter(|it| it.starts_with(start));
+                Ok(blocked.cloned().collect())
+            };
+            (
+                None,
+                short
+                    .expand(&self.metadata, search, "the block list")
+                    .await?,
+            )
+        } else {
+            let (name, digest) = self.resolve(image, &policy).await?;
+            (Some(name), digest)
+        };
         let removed = Vec::from_iter(
             blocks::take(&mut policy, &digest)
                 .into_iter()
@@ -109,10 +125,11 @@ impl Blocker {
         );
         if removed.is_empty() {
             return Err(OperationError::NotFound(format!(
-                "`roadstead image block` has not blocked {name}@{digest}; unblock a platform with its \
+                "`roadstead image block` has not blocked {digest}; unblock a platform with its \
                  index, and remove other entries from the policy that has them"
             )));
         }
+        let listed = BTreeSet::from_iter(policy.blocklist.iter().map(|it| it.digest.clone()));
         self.policies.replace(policy).await?;
         let mut still_blocked = Vec::new();
         for (registry, digest) in self
@@ -121,10 +138,12 @@ impl Blocker {
             .iter()
             .flat_map(|it| removed.iter().map(move |digest| (it, digest)))
         {
-            if registry
-                .pull_rules()
-                .is_blocked(&name, &digest.parse().map_err(RegistryError::from)?)?
-            {
+            let parsed = digest.parse().map_err(RegistryError::from)?;
+            let is_blocked = match &name {
+                Some(name) => registry.pull_rules().is_blocked(name, &parsed)?,
+                None => listed.contains(digest),
+            };
+            if is_blocked {
                 still_blocked.push(digest.clone());
             }
         }

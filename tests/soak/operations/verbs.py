@@ -1,5 +1,6 @@
 """The CLI's verbs for resources and members. Each change is in effect on every node at once."""
 
+import json
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
@@ -56,3 +57,28 @@ def create_and_delete(team: Team) -> Iterator[None]:
     team.expect("a former member of the group", guest, path, FORBIDDEN)
     team.expect("the deleted robot", robot, path, UNKNOWN)
     site.admin("group", "delete", group, allow=(NOT_FOUND,))
+
+
+@team_operation
+def update_and_token(team: Team) -> Iterator[None]:
+    """An update changes one setting, and a personal token works until it is deleted."""
+    site, name = team.site, team.name
+    team.apply_as_administrator(team.project(quota="1Gi"))
+    path = team.push("/app")
+    robot = team.robot("create")
+    created = team.run("token", "create", name, "--grant", f"{name}/**:pull", "--output=json")
+    token = basic("token", json.loads(created.stdout)["secret"])
+    expected = {**site.json("project", "show", name), "description": "updated"}
+    team.run("project", "update", name, "--description=updated")
+    team.run("robot", "update", f"{name}+ci", "--disabled")
+    yield
+    now = site.json("project", "show", name)
+    require(now == expected, f"an update turned {name} into {now}, not {expected}")
+    team.expect("the disabled robot", robot, path, UNKNOWN)
+    team.expect("the token", token, path, ALLOWED)
+    team.run("robot", "update", f"{name}+ci", "--disabled=false")
+    for listed in json.loads(team.run("token", "list", "--output=json").stdout)["tokens"]:
+        team.run("token", "delete", listed["id"], allow=(NOT_FOUND,))
+    yield
+    team.expect("the enabled robot", robot, path, ALLOWED)
+    team.expect("the deleted token", token, path, UNKNOWN)

@@ -12,7 +12,7 @@ use super::fixture::{self, ACCESS, admin, admin_json, apply, apply_as, login, na
 use crate::auth::fixture as auth;
 
 /// Each noun, with a name and the flags that create it. URL stands for a [`remote`].
-const KINDS: [(&str, &str, &str); 7] = [
+pub(super) const KINDS: [(&str, &str, &str); 7] = [
     ("project", "lab", "--owner olga --quota 1GiB"),
     ("user", "nina", "--description Nina"),
     ("group", "testers", "--member gus --member ldap:Bob"),
@@ -27,7 +27,7 @@ const KINDS: [(&str, &str, &str); 7] = [
 ];
 
 /// Returns a port that stands in for a receiver or another registry, and its URL.
-fn remote() -> (TcpListener, String) {
+pub(super) fn remote() -> (TcpListener, String) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let url = format!("http://{}", listener.local_addr().expect("an address"));
     (listener, url)
@@ -38,7 +38,7 @@ fn on_terminal(registry: &Registry, line: &str, answer: &str) -> CliOutput {
     run_on_terminal(registry, &line, answer)
 }
 
-fn with_input(registry: &Registry, line: &str, input: &str) -> CliOutput {
+pub(super) fn with_input(registry: &Registry, line: &str, input: &str) -> CliOutput {
     let path = registry.directory().join("input");
     fs::write(&path, input).expect("a writable file");
     let mut command = process::command();
@@ -49,7 +49,7 @@ fn with_input(registry: &Registry, line: &str, input: &str) -> CliOutput {
 }
 
 /// Returns each member as `NAME:ROLE`, sorted.
-fn roles(document: &Value) -> Vec<String> {
+pub(super) fn roles(document: &Value) -> Vec<String> {
     let members = document["members"].as_array().into_iter().flatten();
     let mut roles = Vec::from_iter(members.map(|member| {
         let name = member.get("user").unwrap_or(&member["group"]);

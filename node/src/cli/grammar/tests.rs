@@ -8,8 +8,8 @@ use super::*;
 const WITHOUT_NOUN: &str = "apply completions credential-provider doctor export garbage-collect get \
     health htpasswd init login logout scanner search serve usage verify version whoami";
 
-/// Words for what the grammar calls `list`, `show`, `create` and `delete`.
-const SYNONYMS: &str = "ls get describe info inspect view add new destroy drop remove rm";
+/// Words for what the grammar calls `list`, `show`, `create`, `update` and `delete`.
+const SYNONYMS: &str = "ls get describe info inspect view add new destroy drop remove rm edit set";
 
 /// Returns each command with its words.
 fn walk() -> Vec<(String, Command)> {
@@ -50,12 +50,12 @@ fn a_command_is_a_noun_and_a_verb() {
 }
 
 #[test]
-fn every_kind_of_resource_has_the_four_verbs_once() {
+fn every_kind_of_resource_has_the_five_verbs_once() {
     let all = words_where(|_, _| true);
     for kind in KINDS {
         let name = kind_name(*kind).to_lowercase();
         let noun = name.trim_end_matches("rule");
-        for verb in ["list", "show", "create", "delete"] {
+        for verb in ["list", "show", "create", "update", "delete"] {
             let words = format!("{noun} {verb}");
             assert_eq!(all.iter().filter(|it| **it == words).count(), 1, "{words}");
         }
@@ -63,7 +63,7 @@ fn every_kind_of_resource_has_the_four_verbs_once() {
 }
 
 #[test]
-fn no_verb_is_a_synonym_of_the_four() {
+fn no_verb_is_a_synonym_of_the_five() {
     let found = words_where(|words, command| {
         words.contains(' ') && SYNONYMS.split(' ').any(|it| it == command.get_name())
     });
@@ -127,4 +127,15 @@ fn every_deletion_without_an_undo_takes_yes() {
             && flag(command, "yes").and_then(Arg::get_short) != Some('y')
     });
     assert_eq!(without, ["tag delete"]);
+}
+
+#[test]
+fn a_command_that_selects_repositories_accepts_a_project() {
+    let without = words_where(|_, command| {
+        let aliases =
+            flag(command, "repository").map(|it| it.get_all_aliases().unwrap_or_default());
+        aliases.is_some_and(|it| !it.contains(&"project")) && flag(command, "project").is_none()
+    });
+    // One names the repository to create, and the other has the project as its first argument.
+    assert_eq!(without, ["bundle import", "project add-member"]);
 }

@@ -1,8 +1,8 @@
-//! The verb `create`: turns flags into the document of a new resource, and applies it.
+//! The flags of a kind, and the verb `create`, which turns them into the document of a new resource.
 
 use std::io::{self, Read};
 
-use clap::builder::{PossibleValuesParser, StringValueParser, TypedValueParser};
+use clap::builder::{BoolValueParser, PossibleValuesParser, StringValueParser, TypedValueParser};
 use clap::{Arg, ArgAction, ArgMatches};
 use roadstead_cluster::resources::kind_name;
 use roadstead_proto::rpc::resources::{ApplyResourcesRequest, Document, Kind};
@@ -12,10 +12,13 @@ use super::kinds::Noun;
 use crate::base::task::spawn_blocking;
 use crate::cli::limits::SECRET_BYTES_MAX;
 use crate::cli::remote::{CliError, Node, Output, print_either};
-use crate::cli::{htpasswd, print_warning};
+use crate::cli::{htpasswd, print_warning, scope};
 use crate::config::ADMIN_GROUP;
 use crate::config::resources::from_json;
 use crate::config::text::secret_line;
+
+/// The ID of the flag that names projects instead of repositories.
+pub(super) const PROJECTS: &str = "projects";
 
 /// A flag that sets the key of the same name.
 pub(super) fn text(key: &'static str, value_name: &'static str, help: &'static str) -> Arg {
@@ -52,45 +55,61 @@ pub(super) fn owners(help: &'static str) -> Arg {
     list("members", "owner", "USER", help).value_parser(StringValueParser::new().map(owner))
 }
 
-/// A flag that sets the key of the same name to true.
+/// The flags that fill the list `repositories`.
+pub(super) fn repositories(help: &'static str) -> Vec<Arg> {
+    let whole = "Like --repository, for all repositories of a project";
+    vec![
+        list("repositories", "repository", "PATTERN", help),
+        list(PROJECTS, "project", "NAME", whole),
+    ]
+}
+
+/// A flag that sets the key of the same name to true, or with `=false` to false.
 pub(super) fn switch(key: &'static str, help: &'static str) -> Arg {
-    let flag = Arg::new(key).long(key).help(help);
-    flag.action(ArgAction::SetTrue)
+    let flag = text(key, "BOOL", help).value_parser(BoolValueParser::new().map(Value::Bool));
+    let flag = flag.num_args(0..=1).require_equals(true);
+    flag.default_missing_value("true")
+        .hide_possible_values(true)
 }
 
 /// A flag that reads a key from standard input, because other users can see a command line.
 pub(super) fn secret(key: &'static str, flag: &'static str, help: &'static str) -> Arg {
-    switch(key, help).long(flag)
+    let flag = Arg::new(key).long(flag).help(help);
+    flag.action(ArgAction::SetTrue)
 }
 
-/// A new resource, as the command line describes it.
+/// The keys of a resource that the command line names.
 #[derive(Debug)]
-pub(super) struct Creation {
-    name: String,
-    fields: Value,
+pub(super) struct Named {
+    pub(super) name: String,
+    pub(super) fields: Value,
     /// The key whose value is on standard input.
     secret_key: Option<String>,
 }
 
-impl Creation {
-    pub(super) fn new(noun: &Noun, name: String, matches: &ArgMatches) -> Self {
-        // With this version, the node never changes a resource that exists.
-        let mut fields = json!({ "kind": kind_name(noun.kind), "name": name, "version": 0 });
-        let mut secret_key = None;
-        for flag in (noun.flags)() {
+impl Named {
+    pub(super) fn new(flags: &[Arg], name: String, matches: &ArgMatches) -> Self {
+        let (mut fields, mut secret_key) = (json!({}), None);
+        for flag in flags {
             let key = flag.get_id().as_str();
-            let is_secret = flag.get_long().is_some_and(|it| it.ends_with("-stdin"));
-            let value = match flag.get_action() {
-                ArgAction::SetTrue => matches.get_flag(key).then_some(Value::Bool(true)),
-                ArgAction::Append => matches
-                    .get_many::<Value>(key)
-                    .map(|items| items.cloned().collect()),
-                _ => matches.get_one::<Value>(key).cloned(),
-            };
-            match value {
-                Some(_) if is_secret => secret_key = Some(key.to_owned()),
-                Some(value) => fields[key] = value,
-                None => {}
+            match flag.get_action() {
+                ArgAction::SetTrue if matches.get_flag(key) => secret_key = Some(key.to_owned()),
+                ArgAction::Append if let Some(items) = matches.get_many::<Value>(key) => {
+                    let mut items = Vec::from_iter(items.cloned());
+                    if key == PROJECTS {
+                        let names = items.iter().filter_map(Value::as_str);
+                        let patterns = names.flat_map(scope::of_project).map(Value::String);
+                        let named = fields["repositories"].as_array().into_iter().flatten();
+                        fields["repositories"] = named.cloned().chain(patterns).collect();
+                    } else {
+                        items.retain(|item| item != "");
+                        fields[key] = items.into();
+                    }
+                }
+                ArgAction::Set if let Some(value) = matches.get_one::<Value>(key) => {
+                    fields[key] = value.clone();
+                }
+                _ => {}
             }
         }
         Self {
@@ -99,30 +118,43 @@ impl Creation {
             secret_key,
         }
     }
+
+    /// Adds the secret on standard input, if a flag announces one. Returns whether one does.
+    pub(super) async fn read_secret(&mut self, kind: Kind) -> Result<bool, CliError> {
+        let Some(key) = &self.secret_key else {
+            return Ok(false);
+        };
+        let input = read_input().await?;
+        self.fields[key] = match kind {
+            Kind::User => htpasswd::password(&input)?.into(),
+            _ => one_line(&input)?.into(),
+        };
+        Ok(true)
+    }
 }
 
 pub(super) async fn create(
     node: &Node,
     output: Output,
     noun: &Noun,
-    mut creation: Creation,
+    mut creation: Named,
 ) -> Result<(), CliError> {
     let mut printed = json!({ "name": creation.name });
     let mut message = format!("{} {} created", noun.word, creation.name);
-    match (creation.secret_key, noun.kind) {
-        (Some(key), Kind::User) => {
-            creation.fields[key] = htpasswd::password(&read_input().await?)?.into();
-            printed["password"] = Value::Null;
-        }
-        (Some(key), _) => creation.fields[key] = one_line(&read_input().await?)?.into(),
-        (None, Kind::User) => {
+    match (creation.read_secret(noun.kind).await?, noun.kind) {
+        (true, Kind::User) => printed["password"] = Value::Null,
+        (false, Kind::User) => {
             let password = crate::auth::secret::random::<16>().map_err(failed)?;
             message += &format!("\npassword, which is not shown again: {password}");
             creation.fields["password"] = password.as_str().into();
             printed["password"] = password.into();
         }
-        (None, _) => {}
+        _ => {}
     }
+    creation.fields["kind"] = kind_name(noun.kind).into();
+    creation.fields["name"] = creation.name.as_str().into();
+    // With this version, the node never changes a resource that exists.
+    creation.fields["version"] = 0.into();
     let request = ApplyResourcesRequest {
         documents: vec![document(&creation.fields)?],
         ..ApplyResourcesRequest::default()
@@ -159,7 +191,7 @@ fn one_line(input: &str) -> Result<&str, CliError> {
     Ok(line)
 }
 
-fn document(fields: &Value) -> Result<Document, CliError> {
+pub(super) fn document(fields: &Value) -> Result<Document, CliError> {
     from_json(fields).map_err(|error| {
         let problems = error.problems().iter();
         let problems = problems.map(|it| it.trim_start_matches("resource: "));

@@ -1,14 +1,19 @@
-//! The table of kinds, from which each gets the verbs `list`, `show`, `create` and `delete`.
+//! The table of kinds, from which each gets the verbs `list`, `show`, `create`, `update` and
+//! `delete`.
 
-use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
+use clap::{Arg, ArgGroup, ArgMatches, Args, Command, FromArgMatches};
 use roadstead_proto::rpc::resources::Kind;
+use serde_json::{Value, json};
 
-use super::creation::{self, Creation, choice, list, owners, secret, switch, text};
-use super::{Deletion, listing};
+use super::creation::{
+    self, Named, PROJECTS, choice, list, owners, repositories, secret, switch, text,
+};
+use super::{Deletion, listing, update};
 use crate::cli::remote::{CliError, EXIT_CODES, Node, Options};
+use crate::cli::robots;
 use crate::manage::resources::robots::account_name;
 
-const VERBS: [&str; 4] = ["list", "show", "create", "delete"];
+const VERBS: [&str; 5] = ["list", "show", "create", "update", "delete"];
 
 /// The commands of one kind of resource.
 #[derive(Debug)]
@@ -21,7 +26,7 @@ pub(super) struct Noun {
     name: &'static str,
     /// The verbs that the noun's module defines, because they cover more than the document.
     own_verbs: &'static [&'static str],
-    /// The flags of `create`. The ID of each is the key that it sets in the document.
+    /// The flags of `create` and `update`. The ID of each is the key that it sets in the document.
     pub(super) flags: fn() -> Vec<Arg>,
     /// Follows the message of `create`, with the resource's name in place of NAME.
     pub(super) advice: &'static str,
@@ -38,7 +43,7 @@ static NOUNS: [Noun; 7] = [
         name: "Project name, such as shop for the repository shop/web",
         own_verbs: &[],
         flags: || vec![
-            owners("A user who manages its members and rules. Repeatable"),
+            owners("Add an owner, who manages its members and rules. Repeatable"),
             choice("visibility", "VISIBILITY", &["private", "internal", "public"], "Who may pull: its members, every signed-in user, or anyone").default_value("private"),
             text("quota", "SIZE", "Size limit, such as 100GiB"),
             description(),
@@ -53,7 +58,7 @@ static NOUNS: [Noun; 7] = [
         name: "User name",
         own_verbs: &["list", "show"],
         flags: || vec![
-            secret("password", "password-stdin", "Read the password from standard input, instead of generating one"),
+            secret("password", "password-stdin", "Read the password from standard input. Otherwise a new user gets a generated one"),
             description(),
         ],
         advice: "\nto give access, run `roadstead project add-member PROJECT NAME --role developer`",
@@ -66,7 +71,7 @@ static NOUNS: [Noun; 7] = [
         name: "Group name",
         own_verbs: &[],
         flags: || vec![
-            list("members", "member", "USER", "A member, such as alice or ldap:bob. Repeatable"),
+            list("members", "member", "USER", "Add a member, such as alice or ldap:bob. Repeatable"),
             description(),
         ],
         advice: "\nto give access, run `roadstead project add-member PROJECT --group NAME --role developer`",
@@ -78,7 +83,11 @@ static NOUNS: [Noun; 7] = [
         label: "robot account",
         name: "Account name",
         own_verbs: &["list", "show", "create"],
-        flags: Vec::new,
+        flags: || vec![
+            list("grants", "grant", "PATTERN:ACTIONS", "Allow actions in repositories, as in 'team/**:pull,push'. Repeatable").value_parser(grant),
+            text("expires", "DURATION", "New lifetime from now, or `never`").value_parser(|text: &str| robots::lifetime_ms(text).map(Value::from)),
+            description(),
+        ],
         advice: "",
         deletes: "and invalidate its tokens",
     },
@@ -88,13 +97,12 @@ static NOUNS: [Noun; 7] = [
         label: "webhook",
         name: "PROJECT+NAME, or a plain name for a webhook that receives the events of all repositories",
         own_verbs: &[],
-        flags: || vec![
+        flags: || [vec![
             text("url", "URL", "URL that receives the events").required(true),
             text("format", "FORMAT", "Format of the requests: distribution (the default), harbor, slack, teams or cloudevents"),
             list("actions", "action", "ACTION", "Send only this action, such as push. Repeatable"),
-            list("repositories", "repository", "PATTERN", "Send only the events of these repositories. Repeatable"),
             secret("secret", "secret-stdin", "Read the key that signs the requests from standard input"),
-        ],
+        ], repositories("Send only the events of these repositories. Repeatable")].concat(),
         advice: "\nto send a test event, run `roadstead webhook test NAME`",
         deletes: "with its undelivered events",
     },
@@ -119,7 +127,7 @@ static NOUNS: [Noun; 7] = [
         flags: || [vec![
             choice("direction", "DIRECTION", &["push", "pull"], "Push to the remote registry, or pull from it").required(true),
             text("url", "URL", "URL of the remote registry").required(true),
-            list("repositories", "repository", "PATTERN", "Source repositories to copy. Repeatable").required(true),
+        ], sources(), vec![
             list("tags", "tag", "PATTERN", "Copy only these tags. Repeatable"),
             list("platforms", "platform", "PLATFORM", "Copy only this platform of each index, such as linux/amd64. Repeatable"),
             list("except", "except", "PATTERN", "Skip these tags. Repeatable"),
@@ -136,6 +144,21 @@ static NOUNS: [Noun; 7] = [
 
 fn description() -> Arg {
     text("description", "TEXT", "One line that describes it")
+}
+
+fn grant(text: &str) -> Result<Value, String> {
+    let grant = robots::grant(text)?;
+    Ok(json!({ "repository": grant.repository, "actions": grant.actions }))
+}
+
+/// The flags for the repositories of a rule, of which `create` needs one.
+fn sources() -> Vec<Arg> {
+    let flags = repositories("Source repositories to copy. Repeatable").into_iter();
+    let require = |flag: Arg| match flag.get_id() == PROJECTS {
+        true => flag,
+        false => flag.required_unless_present(PROJECTS),
+    };
+    flags.map(require).collect()
 }
 
 /// The flags for the credentials at another registry.
@@ -160,8 +183,17 @@ impl Noun {
             "list" => command.about(format!("List the {label}s")),
             "show" => command.arg(name).about(format!("Show a {label}")),
             "create" => command.arg(name).args((self.flags)()).about(format!(
-                "Create a {label}. For other settings and later changes, use `get` and `apply`"
+                "Create a {label}. For other settings, use `get` and `apply`"
             )),
+            "update" => {
+                let flags = update::flags(self);
+                let changes = ArgGroup::new("changes").required(true).multiple(true);
+                let changes = changes.args(flags.iter().map(|flag| flag.get_id().clone()));
+                command.arg(name).args(flags).group(changes).about(format!(
+                    "Change the named settings of a {label}. A repeatable flag replaces its \
+                     list, unless it adds members, and an empty value removes a setting"
+                ))
+            }
             _ => Deletion::augment_args(command)
                 .mut_arg("name", |name| name.help(self.name))
                 .about(format!("Delete a {label}, {}", self.deletes)),
@@ -169,7 +201,7 @@ impl Noun {
         command.after_help(EXIT_CODES)
     }
 
-    /// Adds the verbs to the noun's command, and lists the four before its others.
+    /// Adds the verbs to the noun's command, and lists the five before its others.
     fn attach(&self, command: Command) -> Command {
         let derived = VERBS.into_iter().filter(|it| !self.own_verbs.contains(it));
         let command = command.subcommands(derived.map(|verb| self.verb(verb)));
@@ -201,7 +233,8 @@ pub(in crate::cli) struct Call {
 enum Verb {
     List,
     Show(String),
-    Create(Creation),
+    Create(Named),
+    Update(Named),
     Delete(Deletion),
 }
 
@@ -214,17 +247,22 @@ pub(in crate::cli) fn select(root: &ArgMatches) -> Result<Option<Call>, clap::Er
         return Ok(None);
     };
     let name = || {
-        matches
-            .get_one::<String>("name")
-            .cloned()
-            .unwrap_or_default()
+        let name = matches.get_one::<String>("name").map_or("", String::as_str);
+        match noun.kind {
+            Kind::Robot => account_name(name).to_owned(),
+            _ => name.to_owned(),
+        }
     };
     let verb = match verb {
         _ if noun.own_verbs.contains(&verb) => return Ok(None),
         "list" => Verb::List,
         "show" => Verb::Show(name()),
-        "create" => Verb::Create(Creation::new(noun, name(), matches)),
-        "delete" => Verb::Delete(Deletion::from_arg_matches(matches)?),
+        "create" => Verb::Create(Named::new(&(noun.flags)(), name(), matches)),
+        "update" => Verb::Update(Named::new(&update::flags(noun), name(), matches)),
+        "delete" => Verb::Delete(Deletion {
+            name: name(),
+            ..Deletion::from_arg_matches(matches)?
+        }),
         _ => return Ok(None),
     };
     Ok(Some(Call {
@@ -241,11 +279,7 @@ pub(in crate::cli) async fn run(call: Call) -> Result<(), CliError> {
         Verb::List => listing::list(&node, output, kind).await,
         Verb::Show(name) => listing::show(&node, output, kind, &name).await,
         Verb::Create(creation) => creation::create(&node, output, call.noun, creation).await,
-        Verb::Delete(mut deletion) => {
-            if kind == Kind::Robot {
-                deletion.name = account_name(&deletion.name).to_owned();
-            }
-            deletion.run(&node, output, kind).await
-        }
+        Verb::Update(named) => update::update(&node, output, kind, named).await,
+        Verb::Delete(deletion) => deletion.run(&node, output, kind).await,
     }
 }

@@ -1,25 +1,13 @@
 //! `add-member` and `remove-member`: edit the members of a project or a group.
-//!
-//! An edit names the version that it read, as a form of the web UI does. The node therefore refuses
-//! it after a concurrent change, and keeps both parts of a delegated project.
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
-use roadstead_cluster::resources::kind_name;
-use roadstead_proto::rpc::admin::GetIdentityRequest;
-use roadstead_proto::rpc::admin::sessions_client::SessionsClient;
 use roadstead_proto::rpc::resources::resource::Spec;
-use roadstead_proto::rpc::resources::{
-    ApplyResourcesRequest, Document, Entry, Group, Kind, Member, ProjectRole, Resource,
-};
-use tokio::time::sleep;
-use tonic::Code;
+use roadstead_proto::rpc::resources::{Kind, Member, ProjectRole, Resource};
 
-use super::{Effects, listing, report};
-use crate::cli::limits::{EDIT_BACKOFF, EDIT_RETRIES_MAX};
+use super::{Effects, edit, report};
 use crate::cli::remote::{CliError, EXIT_CODES, Node, Options};
-use crate::config::ADMIN_GROUP;
-use crate::config::resources::{parse_role, validate};
+use crate::config::resources::parse_role;
 use crate::config::sign_in::Namespace;
 
 #[derive(Debug, Args)]
@@ -185,70 +173,22 @@ pub(in crate::cli) async fn group(arguments: Arguments<GroupCommand>) -> Result<
     run(&arguments.options, Kind::Group, &name, &edit).await
 }
 
-/// Reads, edits and writes a resource, and starts again if another change came first.
-async fn run(options: &Options, kind: Kind, name: &str, edit: &Edit) -> Result<(), CliError> {
+async fn run(options: &Options, kind: Kind, name: &str, change: &Edit) -> Result<(), CliError> {
     let node = Node::connect(options).await?;
-    let mut retries = 0;
-    loop {
-        let request = ApplyResourcesRequest {
-            documents: vec![edited(&node, kind, name, edit).await?],
-            ..ApplyResourcesRequest::default()
-        };
-        match node.resources().apply_resources(request).await {
-            Ok(results) => {
-                return report(options.output, results.get_ref(), Effects::default(), false);
-            }
-            Err(status) if status.code() == Code::Aborted && retries < EDIT_RETRIES_MAX => {}
-            Err(status) if status.code() == Code::Aborted => return Err(node.rejected(&status)),
-            Err(status) => return Err(node.failed(&status)),
+    let edited = async |mut resource: Resource| {
+        // The node would keep the previous owners, and still make the rest of the edit.
+        if let Some(spec) = &mut resource.spec
+            && change.apply_to(spec)?
+            && node.identity().await?.role != "admin"
+        {
+            return Err(CliError::refused(format!(
+                "project {name} needs an owner; add another one first"
+            )));
         }
-        sleep(EDIT_BACKOFF.delay(retries)).await;
-        retries += 1;
-    }
-}
-
-async fn edited(node: &Node, kind: Kind, name: &str, edit: &Edit) -> Result<Document, CliError> {
-    let entry = match listing::entry(node, kind, name).await {
-        // `init` names this group in the access rules, and its first member stores it.
-        Err(error) if error.is_not_found() && (kind, name) == (Kind::Group, ADMIN_GROUP) => Entry {
-            resource: Some(Resource {
-                name: name.to_owned(),
-                spec: Some(Spec::Group(Group::default())),
-            }),
-            ..Entry::default()
-        },
-        entry => entry?,
+        Ok(edit::document_of(resource))
     };
-    if !entry.source.is_empty() {
-        return Err(CliError::refused(format!(
-            "{} {name} is defined by `{}` in the node's configuration; change it there",
-            kind_name(kind),
-            entry.source
-        )));
-    }
-    let mut resource = entry.resource.unwrap_or_default();
-    // The node would keep the previous owners, and still make the rest of the edit.
-    if let Some(spec) = &mut resource.spec
-        && edit.apply_to(spec)?
-        && !is_admin(node).await?
-    {
-        return Err(CliError::refused(format!(
-            "project {name} needs an owner; add another one first"
-        )));
-    }
-    validate(&resource).map_err(CliError::usage)?;
-    Ok(Document {
-        resource: Some(resource),
-        version: Some(entry.version),
-        ..Document::default()
-    })
-}
-
-async fn is_admin(node: &Node) -> Result<bool, CliError> {
-    let mut sessions = SessionsClient::new(node.channel.clone());
-    let identity = sessions.get_identity(GetIdentityRequest {}).await;
-    let identity = identity.map_err(|status| node.failed(&status))?;
-    Ok(identity.get_ref().role == "admin")
+    let results = edit::edit(&node, kind, name, edited).await?;
+    report(options.output, &results, Effects::default(), false)
 }
 
 #[cfg(test)]

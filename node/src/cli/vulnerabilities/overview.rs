@@ -14,8 +14,8 @@ use crate::manage::browse::limits::OVERVIEW_MAX;
 #[derive(Debug, Args)]
 #[group(skip)]
 pub(super) struct Arguments {
-    /// Count only the repositories that match this pattern.
-    #[arg(long, value_name = "PATTERN")]
+    /// Count only this project, or repositories that match this name or pattern.
+    #[arg(long, visible_alias = "project", value_name = "PATTERN")]
     repository: Option<String>,
     /// Count only images in use.
     #[arg(long)]

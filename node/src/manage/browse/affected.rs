@@ -72,9 +72,11 @@ impl Browser {
         only_in_use: bool,
     ) -> Result<Affected, Error> {
         let text = text::normalize(&listing.text)?;
+        let resources = self.metadata.resources()?;
         let search = Search {
             query: scans::Query::new(&text),
-            scope: Scope::new(principal, pattern, only_in_use, self.updates.clone())?,
+            scope: Scope::new(principal, pattern, only_in_use, self.updates.clone())?
+                .with_projects(&resources),
         };
         let affected = self.read(move |view| search.run(view, &listing)).await?;
         if affected.images.total == 0 {

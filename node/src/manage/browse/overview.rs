@@ -96,6 +96,8 @@ impl Browser {
             query.only_in_use,
             self.updates.clone(),
         )?;
+        let resources = self.metadata.resources()?;
+        let scope = scope.with_projects(&resources);
         self.read(move |view| compute(view, &scope, lowest, limit))
             .await
     }

@@ -3,6 +3,7 @@
 
 use foldhash::fast::RandomState;
 use roadstead_cluster::metadata::{Fault, Table, View};
+use roadstead_cluster::resources::{Snapshot, is_within};
 use roadstead_cluster::scans::State;
 use roadstead_cluster::{read, scans};
 use roadstead_proto::RepositoryGlob;
@@ -148,6 +149,8 @@ impl Image<'_> {
 pub(super) struct Scope {
     pub(super) principal: Principal,
     pattern: Option<RepositoryGlob>,
+    /// Whether the pattern is the name of a project, and so selects all of its repositories.
+    is_project: bool,
     pub(super) only_in_use: bool,
     updates: Updates,
 }
@@ -166,9 +169,17 @@ impl Scope {
         Ok(Self {
             principal: principal.clone(),
             pattern: pattern.map_err(|error| Error::Invalid(error.to_string()))?,
+            is_project: false,
             only_in_use,
             updates,
         })
+    }
+
+    /// Lets the name of a project select all of its repositories.
+    pub(super) fn with_projects(mut self, resources: &Snapshot) -> Self {
+        let name = self.pattern.as_ref().map(RepositoryGlob::as_str);
+        self.is_project = name.is_some_and(|name| resources.project(name).is_some());
+        self
     }
 
     pub(super) fn has_pattern(&self) -> bool {
@@ -176,10 +187,11 @@ impl Scope {
     }
 
     pub(super) fn selects(&self, repository: &str) -> bool {
-        self.pattern
-            .as_ref()
-            .is_none_or(|it| it.matches(repository))
-            && self.principal.may(Action::Pull, repository)
+        let matches = |pattern: &RepositoryGlob| match self.is_project {
+            true => is_within(repository, pattern.as_str()),
+            false => pattern.matches(repository),
+        };
+        self.pattern.as_ref().is_none_or(matches) && self.principal.may(Action::Pull, repository)
     }
 
     /// Visits each image, and returns when the oldest of the current databases was built. Running
@@ -191,7 +203,9 @@ impl Scope {
         mut visit: impl FnMut(Image<'_>),
     ) -> Result<Option<u64>, Fault> {
         let pattern = self.pattern.as_ref().map_or("**", RepositoryGlob::as_str);
-        let reach = self.principal.reach(Action::Pull).within(pattern);
+        let below = if self.is_project { "*" } else { "" };
+        let reach = self.principal.reach(Action::Pull);
+        let reach = reach.within(&format!("{pattern}{below}"));
         let mut running = match marks_running || self.only_in_use {
             true if reach.is_everything() => Some(Running::all(view)?),
             is_needed => is_needed.then(Running::default),

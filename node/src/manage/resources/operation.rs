@@ -137,6 +137,13 @@ pub(crate) fn allows(principal: &Principal, operation: Operation, project: Optio
     }
 }
 
+/// Returns a project in which a member may perform an operation.
+pub(super) fn own_project(principal: &Principal, operation: Operation) -> Option<&str> {
+    let projects = principal.standing()?.resources.projects();
+    let mut names = projects.map(|(entry, _)| entry.name());
+    names.find(|name| operation.is_open_to_owners() && allows(principal, operation, Some(name)))
+}
+
 /// Like [`allows`]. The error is the same whether or not the project exists.
 pub(crate) fn require(
     principal: &Principal,
@@ -158,6 +165,18 @@ pub(crate) fn require(
         _ => String::new(),
     };
     let mut reason = format!("{what} requires {alternative}the {role} role");
+    if let Some(own) = project
+        .is_none()
+        .then(|| own_project(principal, operation))
+        .flatten()
+    {
+        reason += &match operation {
+            Operation::ManageRobots | Operation::ManageWebhooks => {
+                format!("; in your project, a name begins with `{own}+`, as in `{own}+ci`")
+            }
+            _ => format!("; you can do that in your project {own}"),
+        };
+    }
     let is_robot = principal
         .name()
         .is_some_and(|name| name.starts_with(ROBOT_PREFIX));

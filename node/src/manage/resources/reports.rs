@@ -30,9 +30,14 @@ impl Resources {
         let literal = filter.split('/').take_while(|it| !it.contains(['*', '?']));
         let prefix = Vec::from_iter(literal).join("/");
         if prefix.is_empty() {
-            return Err(ResourceError::Forbidden(
-                "without an administrative role, name one of your projects".to_owned(),
-            ));
+            let own = super::operation::own_project(principal, operation).unwrap_or("NAME");
+            let argument = match operation {
+                Operation::ReadProject => own.to_owned(),
+                _ => format!("--project {own}"),
+            };
+            return Err(ResourceError::Forbidden(format!(
+                "without an administrative role, name one of your projects, as in `{argument}`"
+            )));
         }
         let (principal, snapshot) = self.current(principal).await?;
         let nearest = |operation| {

@@ -42,7 +42,7 @@ impl Console<'_> {
     pub(crate) async fn apply_policy(&self, policy: Policy) -> Result<Vec<String>, WebError> {
         let request = ApplyPolicyRequest {
             policy: Some(policy),
-            dry_run: false,
+            ..ApplyPolicyRequest::default()
         };
         let mut client = PoliciesClient::new(self.admin.clone());
         Ok(client.apply_policy(request).await?.into_inner().warnings)

@@ -1,0 +1,158 @@
+//! `roadstead token`: manages the caller's own personal tokens.
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use roadstead_cluster::milliseconds;
+use roadstead_proto::rpc::admin::credentials_client::CredentialsClient;
+use roadstead_proto::rpc::admin::users_client::UsersClient;
+use roadstead_proto::rpc::admin::{
+    CreateTokenRequest, GetUserRequest, PersonalToken, RevokeUserCredentialsRequest, RobotGrant,
+};
+use serde_json::{Value, json};
+
+use super::audit::or_dash;
+use super::format::time;
+use super::prompt::Confirmation;
+use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
+use super::robots::grant;
+use super::table::{Table, left};
+
+#[derive(Debug, Args)]
+#[command(after_help = EXIT_CODES)]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    options: Options,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// List your personal tokens.
+    List,
+    /// Create a personal token and print its secret. Needs a login with a password or a browser.
+    Create {
+        /// What the token is for, such as laptop.
+        description: String,
+        /// Limit the token to these actions, as in 'team/**:pull'. Repeatable.
+        #[arg(long = "grant", value_name = "PATTERN:ACTIONS", value_parser = grant)]
+        grants: Vec<RobotGrant>,
+        /// Lifetime, such as 7d [default: 90d, or the longest allowed].
+        #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+        expires: Option<Duration>,
+    },
+    /// Revoke one of your personal tokens.
+    Delete {
+        /// Token ID, as in `token list`.
+        id: String,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
+}
+
+pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
+    let node = Node::connect(&options).await?;
+    let name = node.identity().await?.user;
+    if name.is_empty() {
+        return Err(CliError::refused(
+            "personal tokens belong to a user; run `roadstead login` first",
+        ));
+    }
+    match command {
+        Command::List => {
+            let mut client = UsersClient::new(node.channel.clone());
+            let user = client.get_user(GetUserRequest { name }).await;
+            let tokens = user.map_err(|it| node.failed(&it))?.into_inner().tokens;
+            let document = json!({ "tokens": documents(&tokens) });
+            print_either(options.output, &document, &table(&tokens).to_string())
+        }
+        Command::Create {
+            description,
+            grants,
+            expires,
+        } => {
+            let request = CreateTokenRequest {
+                description,
+                lifetime_ms: expires.map(milliseconds),
+                limits: grants,
+            };
+            let mut client = CredentialsClient::new(node.channel.clone());
+            let created = client.create_token(request).await;
+            let secret = created.map_err(|it| node.failed(&it))?.into_inner().secret;
+            let mut fields = Table::of_fields();
+            fields.field("username", "token");
+            fields.field("secret", &secret);
+            print_either(
+                options.output,
+                &json!({ "username": "token", "secret": secret }),
+                &format!("{fields}\nStore the secret now; it cannot be shown again."),
+            )
+        }
+        Command::Delete { id, confirmation } => {
+            revoke(&node, options.output, name, id, confirmation).await
+        }
+    }
+}
+
+/// Revokes one token of a user.
+pub(super) async fn revoke(
+    node: &Node,
+    output: Output,
+    name: String,
+    id: String,
+    confirmation: Confirmation,
+) -> Result<(), CliError> {
+    let question = format!("Revoke the personal token {id} of {name}?");
+    confirmation.ask(&question).await?;
+    let document = json!({ "name": name, "token_id": id, "is_revoked": true });
+    let text = format!("personal token {id} of {name} revoked");
+    let request = RevokeUserCredentialsRequest {
+        name,
+        token_id: Some(id),
+        only_this_name: true,
+    };
+    let mut client = UsersClient::new(node.channel.clone());
+    let revoked = client.revoke_user_credentials(request).await;
+    revoked.map_err(|status| node.failed(&status))?;
+    print_either(output, &document, &text)
+}
+
+pub(super) fn documents(tokens: &[PersonalToken]) -> Value {
+    let documents = tokens.iter().map(|token| {
+        json!({
+            "id": token.id,
+            "description": token.description,
+            "created_at_unix_ms": token.created_at_unix_ms,
+            "expires_at_unix_ms": token.expires_at_unix_ms,
+            "is_expired": token.is_expired,
+            "last_used_unix_ms": (token.last_used_unix_ms > 0).then_some(token.last_used_unix_ms),
+            "limits": token.limits,
+        })
+    });
+    documents.collect()
+}
+
+pub(super) fn table(tokens: &[PersonalToken]) -> Table {
+    let columns = [
+        "TOKEN",
+        "CREATED",
+        "EXPIRES",
+        "LAST USED",
+        "LIMITS",
+        "DESCRIPTION",
+    ];
+    let mut table = Table::new(&columns.map(left));
+    for token in tokens {
+        let note = if token.is_expired { " (expired)" } else { "" };
+        table.row([
+            token.id.clone(),
+            time(token.created_at_unix_ms),
+            time(token.expires_at_unix_ms) + note,
+            time(token.last_used_unix_ms),
+            or_dash(&token.limits.join(" ")),
+            token.description.clone(),
+        ]);
+    }
+    table
+}
