@@ -33,6 +33,7 @@ const FILES: &[&str] = &[
     "proto/sites.proto",
     "proto/space.proto",
     "proto/signatures.proto",
+    "proto/traffic.proto",
     "proto/users.proto",
 ];
 

@@ -67,6 +67,7 @@ pub mod scrub;
 pub mod sightings;
 pub mod step_bytes;
 pub mod store_move;
+pub mod traffic;
 pub mod trash;
 pub mod usage;
 

@@ -23,6 +23,7 @@ mod rows;
 mod scans;
 mod selectors;
 mod store_move;
+mod traffic;
 mod trash;
 mod webhooks;
 

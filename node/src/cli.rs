@@ -160,7 +160,7 @@ enum Command {
     Policy(policy::Arguments),
     /// Preview or run the retention rules.
     Retention(retention::Arguments),
-    /// Show sizes by repository and prefix, with quotas.
+    /// Show sizes and quotas, or pulls, traffic and storage over time.
     Usage(usage::Arguments),
     /// Search the audit log.
     Audit(audit::Arguments),

@@ -30,6 +30,7 @@ mod token;
 mod trace;
 mod transport;
 mod ui;
+mod usage;
 mod v2;
 mod web;
 

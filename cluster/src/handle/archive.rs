@@ -136,6 +136,8 @@ pub(super) fn is_acknowledged(action: &Action) -> bool {
             | Action::CancelUpload(_)
             | Action::RenewHold(_)
             | Action::RecordPulls(_)
+            | Action::RecordTraffic(_)
+            | Action::RecordSizes(_)
             | Action::LeaseScan(_)
             | Action::RenewScan(_)
             | Action::RecordUse(_)

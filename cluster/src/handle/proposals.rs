@@ -219,6 +219,8 @@ fn needs_origin(action: &Action) -> bool {
         | Action::AdvanceCursor(_)
         | Action::AdvanceCursors(_)
         | Action::RecordPulls(_)
+        | Action::RecordTraffic(_)
+        | Action::RecordSizes(_)
         | Action::RecordUse(_)
         | Action::RecordPush(_)
         | Action::BackfillUsage(_)

@@ -109,6 +109,20 @@ fn record_origin<V: View + ?Sized>(
     Ok(())
 }
 
+pub(super) fn count_pulls<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    repository: &str,
+    digest: &str,
+    pulls: u64,
+) -> Result<(), Fault> {
+    if transaction.has(&keys::manifest(repository, digest))? {
+        let mut row = of(transaction, repository, digest)?;
+        row.pulls = row.pulls.saturating_add(pulls);
+        transaction.put(&keys::policy::activity(repository, digest), &row);
+    }
+    Ok(())
+}
+
 pub(super) fn record_repush<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,

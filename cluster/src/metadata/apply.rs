@@ -180,6 +180,8 @@ fn dispatch<V: View + ?Sized>(
         Action::RecordRefusal(record) => manifest::record_refusal(transaction, record),
         Action::RecordPush(push) => super::pushes::record(transaction, moment, push),
         Action::RecordPulls(pulls) => activity::record_pulls(transaction, moment, pulls),
+        Action::RecordTraffic(batch) => super::traffic::record(transaction, batch),
+        Action::RecordSizes(sizes) => super::traffic::sizes::record(transaction, sizes),
         Action::ApplyRetention(plan) => retention::apply(transaction, moment, plan),
         Action::BackfillUsage(_) => usage::backfill::step(transaction),
         Action::RestoreTrash(items) => trash::restore::apply(transaction, moment, items),

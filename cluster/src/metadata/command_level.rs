@@ -23,6 +23,7 @@ pub(crate) fn required_by(action: &Action) -> u64 {
             level::TAG_SELECTORS
         }
         Action::RecordPush(_) => level::BEGUN_PUSHES,
+        Action::RecordTraffic(_) | Action::RecordSizes(_) => level::TRAFFIC,
         Action::RecordRefusal(_) => level::UPSTREAM_REFUSALS,
         Action::ChangePair(_) => level::SITE_PAIRS,
         Action::CopyAccounts(it)

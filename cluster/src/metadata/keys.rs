@@ -19,6 +19,7 @@ pub(crate) mod resources;
 pub(crate) mod restore;
 pub(crate) mod scans;
 pub(crate) mod sightings;
+pub(crate) mod traffic;
 pub(crate) mod trash;
 
 mod table;

@@ -91,5 +91,7 @@ pub const SITE_PAIRS: u64 = 7;
 pub const SPARSE_INDEXES: u64 = 7;
 /// Rules select tags by expression and version, and retention ranks them by version and in groups.
 pub const TAG_SELECTORS: u64 = 7;
+/// Traffic and sizes are recorded by day, and pulls by image.
+pub const TRAFFIC: u64 = 7;
 /// A cached manifest records why its upstream refuses it.
 pub const UPSTREAM_REFUSALS: u64 = 7;

@@ -246,3 +246,15 @@ pub const FINISHING_MS: u64 = 6 * 3_600_000;
 
 /// Outdated rows of such pushes that each new one removes.
 pub(super) const PUSHES_SWEPT_MAX: usize = 4;
+
+/// Days before today whose traffic and sizes are kept.
+pub const TRAFFIC_DAYS: u64 = 400;
+
+/// Maximum number of accounts that a repository's traffic names in one period.
+pub const TRAFFIC_ACCOUNTS_MAX: usize = 1_000;
+
+/// Maximum number of pairs of repository and account that the traffic of one day names.
+pub const TRAFFIC_ENTRIES_MAX: u64 = 100_000;
+
+/// Maximum number of expired traffic rows that one command removes.
+pub(super) const TRAFFIC_EXPIRED_MAX: usize = 512;

@@ -5,6 +5,8 @@ use roadstead_proto::rpc::metadata::{self as rpc, Content, LinkName, ManifestNam
 use roadstead_proto::rpc::policy::{ImmutabilityRule, Policy, Quota, RetentionRule};
 use roadstead_proto::rpc::state::{AdminCall, Grant, Owner};
 
+use crate::golden::traffic;
+
 /// Returns the index of an action in the list of samples, which has `ACTIONS` entries. A new
 /// variant needs the next index and a sample.
 fn sample_index(action: &Action) -> usize {
@@ -83,10 +85,12 @@ fn sample_index(action: &Action) -> usize {
         Action::RecordRefusal(_) => 71,
         Action::ChangePair(_) => 72,
         Action::RecordPush(_) => 73,
+        Action::RecordTraffic(_) => 74,
+        Action::RecordSizes(_) => 75,
     }
 }
 
-const ACTIONS: usize = 74;
+const ACTIONS: usize = 76;
 
 pub(super) fn owner() -> Option<Owner> {
     Some(Owner { node: 3, boot: 5 })
@@ -496,6 +500,7 @@ pub(super) fn samples() -> Vec<Action> {
         crate::golden::exports::actions(),
         vec![crate::golden::gate::refusal(), crate::golden::pair::join()],
         vec![crate::golden::pushes::record("t", 300)],
+        vec![traffic::pull(3, 75), traffic::size(75, 9)],
     ]
     .concat()
 }

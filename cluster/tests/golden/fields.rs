@@ -316,6 +316,11 @@ fn origin_times_keep_their_encoding() {
         ..Default::default()
     };
     expect!["c02f01"].assert_eq(&encoded(&activity));
+    let activity = roadstead_proto::rpc::state::Activity {
+        pulls: 1,
+        ..Default::default()
+    };
+    expect!["f05101"].assert_eq(&encoded(&activity));
 }
 
 #[test]

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use roadstead_cluster::Metadata;
 use roadstead_proto::rpc::admin::browse_server::Browse;
 use roadstead_proto::rpc::admin::{
-    GetImageRequest, ImageDetails, ImagePage, ImageSummary, ListImagesRequest,
-    ListSearchResultsRequest, ListTagsRequest, SearchPage, SearchResult, TagPage, TagSummary,
+    GetImageRequest, GetUsageReportRequest, ImageDetails, ImagePage, ImageSummary,
+    ListImagesRequest, ListSearchResultsRequest, ListTagsRequest, SearchPage, SearchResult,
+    TagPage, TagSummary, UsageReport,
 };
 use roadstead_proto::{Reference, RepositoryName};
 use serde_json::json;
@@ -17,7 +18,7 @@ use crate::admin::members;
 use crate::base::error::RegistryError;
 use crate::base::format::word;
 use crate::content::image_deletion::{Target, Version};
-use crate::manage::browse::{Browser, Error, Images, Listing, Parameters, Sort, Summary, present};
+use crate::manage::browse::{Browser, Error, Images, Listing, Parameters, Sort, Summary, UsageQuery, present};
 
 #[derive(Debug)]
 pub(super) struct Service(pub(super) Arc<Browser>, pub(super) Metadata);
@@ -107,6 +108,17 @@ impl Browse for Service {
         Ok(Response::new(ImageDetails { json }))
     }
 
+    async fn get_usage_report(
+        &self,
+        request: Request<GetUsageReportRequest>,
+    ) -> RpcResult<UsageReport> {
+        let (reader, request) = (members::principal(&request)?, request.into_inner());
+        let query = UsageQuery::parse(&request.prefix, &request.since, &request.by);
+        let report = self.0.usage(&reader, query.map_err(failed)?).await;
+        let json = json!(report.map_err(failed)?).to_string();
+        Ok(Response::new(UsageReport { json }))
+    }
+
     async fn list_search_results(
         &self,
         request: Request<ListSearchResultsRequest>,
@@ -161,6 +173,7 @@ fn summary(item: Summary) -> TagSummary {
         size: item.size,
         pushed_at_unix_ms: item.pushed_at_unix_ms,
         pulled_at_unix_ms: item.pulled_at_unix_ms,
+        pulls: item.pulls,
         signature: word(item.signature),
         is_immutable: item.is_immutable,
         pull: word(item.pull.result),

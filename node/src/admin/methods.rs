@@ -105,6 +105,7 @@ pub(super) const SERVICES: &[(&str, Methods)] = &[
         ("ListSearchResults", or_member(VIEWER), Any),
         ("ListImages", or_member(VIEWER), Any),
         ("GetImage", or_member(VIEWER), Any),
+        ("GetUsageReport", or_member(VIEWER), Any),
     ]),
     ("roadstead.admin.v1.Cache", &[
         ("GetCacheStatus", VIEWER, Any),

@@ -171,6 +171,11 @@ impl Principal {
             && (self.rules.is_some() || self.is_in_scope(action, repository))
     }
 
+    /// Whether no access rule and no token limits what the client may pull.
+    pub(crate) fn is_unrestricted(&self) -> bool {
+        self.rules.is_none() && !self.is_scoped() && !matches!(self.identity, Identity::Robot(_))
+    }
+
     /// Whether an external token grants pushes of this repository class. Access rules have no classes.
     pub(crate) fn may_push_class(&self, repository: &str, class: &str) -> bool {
         self.rules.is_some()

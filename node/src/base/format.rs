@@ -11,6 +11,12 @@ pub(crate) fn size(bytes: u64) -> String {
     HumanBytes(bytes).to_string()
 }
 
+/// Formats a change in size, such as `+1.50 KiB`.
+pub(crate) fn growth(bytes: i64) -> String {
+    let sign = if bytes < 0 { '-' } else { '+' };
+    format!("{sign}{}", size(bytes.unsigned_abs()))
+}
+
 /// Formats a duration for a sentence or a page, such as `90 days` or `3 minutes 20 seconds`. It is
 /// rounded to its two largest units.
 pub(crate) fn duration(milliseconds: u64) -> String {

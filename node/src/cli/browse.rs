@@ -175,6 +175,7 @@ pub(super) async fn list_tags(node: Node, output: Output, list: TagList) -> Resu
             "pushed_at_unix_ms": tag.pushed_at_unix_ms,
             "arrived_at_unix_ms": tag.arrived_at_unix_ms,
             "pulled_at_unix_ms": tag.pulled_at_unix_ms,
+            "pulls": tag.pulls,
             "signature": tag.signature,
             "is_immutable": tag.is_immutable,
             "pull": present(tag.pull.as_str()),

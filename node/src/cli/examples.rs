@@ -105,6 +105,7 @@ policy show
 retention preview
 retention run
 usage team
+usage --since 30d --by project
 audit list --repository team/app --since 24h
 webhook list
 webhook show shop+ci

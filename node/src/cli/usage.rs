@@ -1,5 +1,7 @@
 //! `roadstead usage`: shows sizes by prefix and repository.
 
+mod history;
+
 use clap::Args;
 use roadstead_proto::rpc::policy::policies_client::PoliciesClient;
 use roadstead_proto::rpc::policy::{ListUsageRequest, PrefixSize, UsagePage};
@@ -17,10 +19,16 @@ pub(super) struct Arguments {
     options: Options,
     /// Show only this repository and those below it, such as team-a.
     prefix: Option<String>,
+    #[command(flatten)]
+    history: history::Arguments,
 }
 
-pub(super) async fn run(Arguments { options, prefix }: Arguments) -> Result<(), CliError> {
+pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
+    let (options, prefix) = (arguments.options, arguments.prefix.unwrap_or_default());
     let node = Node::connect(&options).await?;
+    if arguments.history.are_given() {
+        return history::run(&node, options.output, prefix, arguments.history).await;
+    }
     let mut client = PoliciesClient::new(node.channel.clone());
     let mut all = UsagePage {
         is_complete: true,
@@ -28,7 +36,7 @@ pub(super) async fn run(Arguments { options, prefix }: Arguments) -> Result<(), 
     };
     loop {
         let request = ListUsageRequest {
-            prefix: prefix.clone().unwrap_or_default(),
+            prefix: prefix.clone(),
             last: all.next,
         };
         let page = client.list_usage(request).await;

@@ -12,6 +12,7 @@ pub(crate) mod limits;
 pub(crate) mod listing;
 mod lists;
 mod manifests;
+pub(crate) mod meter;
 pub(crate) mod object;
 pub(crate) mod omitted;
 mod policy;
@@ -63,6 +64,7 @@ pub(crate) struct Registry {
     repositories: Repositories,
     policy: Arc<Policy>,
     pulls: Arc<Pulls>,
+    meter: Arc<meter::Meter>,
     pull_rules: Arc<PullRules>,
     space: Space,
     guard: StoreGuard,
@@ -88,6 +90,7 @@ impl Registry {
             repositories,
             policy: Arc::new(policy),
             pulls: Arc::new(Pulls::new()),
+            meter: Arc::default(),
             space,
             guard,
             blob_cache: BlobCache::default(),

@@ -34,6 +34,8 @@ pub(super) struct Finished {
     pub(super) trace: Option<opentelemetry::Context>,
     // The digest of the manifest that was served or stored.
     pub(super) manifest: Option<HeaderValue>,
+    // Absent if the request failed with an error.
+    pub(super) endpoint: Option<Endpoint>,
 }
 
 impl Finished {
@@ -130,6 +132,7 @@ impl Drop for Observed {
                 response_bytes,
             });
         }
+        super::usage::count(&self.finished, self.status, response_bytes);
         if !shared.access_log.is_enabled() {
             return;
         }

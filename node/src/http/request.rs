@@ -141,6 +141,7 @@ pub(super) async fn serve(
     );
     let in_flight = shared.metrics.request_started(handler);
     let trace = trace::start(&request, handler, &id);
+    let mut served = None;
     let handled = async {
         let (endpoint, error) = match endpoint {
             Ok(endpoint) => match route(
@@ -157,6 +158,7 @@ pub(super) async fn serve(
                     if !request.method().is_safe() {
                         point(Point::Answer);
                     }
+                    served = Some(endpoint);
                     return response;
                 }
                 Err(error) => (Some(endpoint), error),
@@ -222,6 +224,7 @@ pub(super) async fn serve(
         in_flight: Some(in_flight),
         trace,
         manifest,
+        endpoint: served,
     };
     response.map_body(|head, body| {
         BoxBody::new(Observed {

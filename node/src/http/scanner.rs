@@ -202,6 +202,8 @@ pub(super) async fn blob(
     name: RepositoryName,
     blob: Digest,
 ) -> Result<HttpResponse, RegistryError> {
+    let scanned = super::usage::Scanned(name.clone());
+    request.extensions_mut().insert(scanned);
     let endpoint = Endpoint::Blob(name.clone(), blob.clone());
     match cache::target(shared, request, &endpoint).await? {
         Some(cached) => Box::pin(cache::serve(shared, request, &endpoint, &cached)).await,

@@ -34,6 +34,7 @@ mod sign_in;
 mod tokens;
 mod trash;
 mod undo;
+mod usage;
 mod visit;
 mod vulnerabilities;
 
@@ -175,6 +176,9 @@ async fn dispatch(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
             }
             (name, None) if visit.query.text("tab") == "description" => {
                 description::show(visit, &name).await
+            }
+            (name, None) if visit.query.text("tab") == "usage" => {
+                Box::pin(usage::show(visit, &name)).await
             }
             (name, None) => lists::tags(visit, &name).await,
             (name, Some(reference)) => artifact::show(visit, &name, &reference).await,

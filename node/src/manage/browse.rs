@@ -33,6 +33,7 @@ mod tags;
 #[cfg(test)]
 mod tests;
 mod text;
+mod usage;
 mod verdicts;
 
 use lru::LruCache;
@@ -59,6 +60,7 @@ pub(crate) use self::scope::Coverage;
 pub(crate) use self::search::Hit;
 pub(crate) use self::summary::Summary;
 pub(crate) use self::text::{Pair, present, short_digest};
+pub(crate) use self::usage::{Grouping, UsageQuery, UsageReport, UsageRow};
 pub(crate) use self::verdicts::Verdict;
 use crate::auth::Principal;
 use crate::base::error::RegistryError;

@@ -224,6 +224,7 @@ impl Serving {
         sites::metrics::register(metrics, metadata.clone());
         let pulls = Arc::clone(registry.pulls());
         runtime.spawn_boxed(Arc::clone(&pulls).run(metadata.clone()));
+        runtime.spawn_boxed(registry.clone().run_meter());
         let access_log = AccessLog::start(&config.log);
         metrics.show_dropped("access", access_log.dropped());
         metrics.show_dropped("main", logs.dropped());
@@ -372,8 +373,9 @@ impl Serving {
             self.server.stop(is_graceful).await;
             self.collector.stop();
             // Must not delay a shutdown without a quorum.
-            let _ =
-                tokio::time::timeout(PULLS_FLUSH_INTERVAL, self.pulls.flush(&self.metadata)).await;
+            let counts = Box::pin(self.shared.registry.flush_counts());
+            let flushed = futures::future::join(self.pulls.flush(&self.metadata), counts);
+            let _ = tokio::time::timeout(PULLS_FLUSH_INTERVAL, flushed).await;
             // Released uploads can be resumed after the node restarts. Repositories need no
             // cleanup: a manifest write is either in the log or not.
             let released = tokio::time::timeout(RELEASE_TIMEOUT, self.uploads.release_all());

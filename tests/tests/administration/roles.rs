@@ -22,7 +22,7 @@ const METHODS_BY_RANK: [&str; 3] = [
      GetScanStatus ListAffectedImages ListBackupPrefixes ListDeniedImages ListEndpoints \
      ListExpiredTags ListImages ListImagesInUse ListReplicationRules ListRepositories \
      ListResources ListSearchResults ListSources ListTagHistory ListTags ListTrash ListUploads \
-     GetSiteStatus ListUsage ListAccess RenewToken SignIn SignOut",
+     GetSiteStatus GetUsageReport ListUsage ListAccess RenewToken SignIn SignOut",
     "Backup DownloadBackup \
      CancelUpload DrainNode ExplainReplicationResume HashState ListAuditEntries \
      ListDeliveries PauseCollection PauseMove ResumeCollection RunCollection RunReplication \

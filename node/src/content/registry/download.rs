@@ -28,8 +28,8 @@ use crate::content::blob_cache::{self, BlobCache, Source};
 /// The result of opening a blob for a client.
 #[derive(Debug)]
 pub(crate) enum OpenBlob {
-    /// The store serves the blob directly at this URL.
-    Elsewhere(Url),
+    /// The store serves the blob of this size directly at this URL.
+    Elsewhere(Url, u64),
     /// This node streams the blob.
     Here {
         /// The size of the whole blob, regardless of the requested range.
@@ -101,7 +101,7 @@ impl Registry {
         let valid_for = valid_for.filter(|_| is_supported && !client.refuses_redirect);
         let key = object_key(&seen.found)?;
         if let Some(url) = self.redirect(digest, &key, valid_for, client.address).await {
-            return Ok(OpenBlob::Elsewhere(url));
+            return Ok(OpenBlob::Elsewhere(url, size));
         }
         let opened = self.open_through(&self.blob_cache, repository, digest, seen, range);
         let reader = opened.await?;

@@ -91,6 +91,18 @@ pub(crate) const PULLS_PENDING_MAX: usize = 100_000;
 /// Maximum number of pulls that one command records.
 pub(crate) const PULLS_PER_COMMAND: usize = 512;
 
+/// Interval at which a node writes its usage counts, and so about what a crash loses.
+pub(super) const METER_FLUSH_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Number of maps in which the threads of a node count usage.
+pub(super) const METER_SHARDS: usize = 8;
+
+/// Maximum number of sums in each of those maps. Half of them can be for single images.
+pub(super) const METER_KEYS_MAX: usize = 32_768;
+
+/// Maximum number of sums or sizes that one command records.
+pub(super) const METER_ITEMS_PER_COMMAND: usize = 256;
+
 /// Maximum number of an image's manifests and blobs that are searched for damaged blobs.
 pub(super) const DAMAGE_SEARCHED_MAX: usize = 4_096;
 

@@ -16,7 +16,7 @@ use crate::http::web::overview;
 use crate::http::web::{Web, WebError};
 use crate::manage::browse::{
     Affected, Artifact, Batch, Hit, Overview, Page, Repository, Sbom, Scan, Sort, Summary,
-    TagChange, present,
+    TagChange, UsageQuery, UsageReport, present,
 };
 use crate::supply_chain::vulnerabilities::Packages;
 
@@ -34,6 +34,7 @@ use crate::supply_chain::vulnerabilities::Packages;
         packages,
         history,
         search,
+        usage,
         cluster,
         gc,
         quotas,
@@ -211,6 +212,25 @@ pub(super) async fn vulnerability_overview(call: &Call<'_>) -> Result<Reply, Web
         return Ok(Reply::csv(found.to_csv()));
     }
     Reply::json(&found)
+}
+
+/// Reports pulls, traffic and storage over time.
+#[utoipa::path(get, path = "/usage", responses((status = OK, content(
+    (UsageReport = "application/json"), (String = "text/csv"),
+))), params(
+    ("prefix" = Option<String>, Query, description = "Only this name and the names below it."),
+    ("since" = Option<String>, Query, description = "An age or a date. The default is `30d`."),
+    ("by" = Option<String>, Query, description = "`project` (the default), `repository`, `account` or `day`."),
+    ("format" = Option<String>, Query, description = "`json` or `csv`."),
+))]
+pub(super) async fn usage(call: &Call<'_>) -> Result<Reply, WebError> {
+    let [prefix, since, by] = ["prefix", "since", "by"].map(|it| call.query.text(it));
+    let query = UsageQuery::parse(prefix, since, by)?;
+    let report = call.web.browser.usage(&call.principal, query).await?;
+    if overview::wants_csv(&call.query)? {
+        return Ok(Reply::csv(report.to_csv()));
+    }
+    Reply::json(&report)
 }
 
 /// Lists the SBOMs of an image, or of the images in an index.

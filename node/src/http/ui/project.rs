@@ -3,6 +3,7 @@
 mod members;
 mod policy;
 mod robots;
+mod usage;
 mod webhooks;
 
 use actix_web::HttpResponse;
@@ -22,8 +23,9 @@ use crate::manage::browse::{self, Listing, Page, Repository, Sort, present};
 use crate::manage::resources::{Operation, allows, require};
 
 /// Each tab's parameter and label, and the operation that makes it useful.
-const TABS: [(&str, &str, Operation); 8] = [
+const TABS: [(&str, &str, Operation); 9] = [
     ("", "Repositories", Operation::ViewProject),
+    ("usage", "Usage", Operation::ReadProject),
     ("members", "Members", Operation::ReadProject),
     ("robots", "Robots", Operation::ManageRobots),
     ("policy", "Policy", Operation::ReadProject),
@@ -103,6 +105,7 @@ pub(super) async fn serve(visit: &Visit<'_>, name: &str) -> Result<HttpResponse,
         "webhooks" => Box::pin(webhooks::serve(frame)).await,
         "settings" => Box::pin(settings(frame)).await,
         _ if visit.is_post() => Err(WebError::NotFound),
+        "usage" => Box::pin(usage::serve(frame)).await,
         "audit" => {
             let (feedback, entries) = audit::search(visit, Some(name)).await?;
             feedback.render(&AuditPage {

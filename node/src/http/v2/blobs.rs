@@ -19,6 +19,7 @@ use crate::http::response::{
 };
 use crate::http::transport::file_body::FileBody;
 use crate::http::transport::lane::Lane;
+use crate::http::usage::Redirected;
 
 pub(super) fn with_headers(
     mut response: HttpResponseBuilder,
@@ -103,7 +104,7 @@ pub(crate) async fn get(
     };
     let open = |client| shared.registry.open_blob(client, name, digest, pick);
     let opened = match open(client).await? {
-        OpenBlob::Elsewhere(url) if ollama::would_follow(shared, request, &url) => {
+        OpenBlob::Elsewhere(url, _) if ollama::would_follow(shared, request, &url) => {
             let client = Client {
                 refuses_redirect: true,
                 ..client
@@ -114,7 +115,10 @@ pub(crate) async fn get(
     };
     let (size, reader) = match opened {
         OpenBlob::Here { size, reader } => (size, reader),
-        OpenBlob::Elsewhere(url) => {
+        OpenBlob::Elsewhere(url, size) => {
+            let range = pick(size).ok().flatten().unwrap_or(0..size);
+            let bytes = Redirected(range.end - range.start);
+            request.extensions_mut().insert(bytes);
             // The URL grants access to the blob until it expires, so no cache may store it.
             return Ok(HttpResponse::TemporaryRedirect()
                 .insert_header((LOCATION, url.as_str()))

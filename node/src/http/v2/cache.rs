@@ -7,7 +7,7 @@ use actix_web::http::header::{
     CACHE_CONTROL, CONTENT_RANGE, CONTENT_TYPE, HeaderValue, IF_RANGE, RANGE, WARNING,
 };
 use actix_web::http::{Method, StatusCode};
-use actix_web::{HttpRequest, HttpResponse};
+use actix_web::{HttpMessage, HttpRequest, HttpResponse};
 use futures::StreamExt;
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::read;
@@ -25,6 +25,7 @@ use crate::http::agent;
 use crate::http::request::Query;
 use crate::http::response::{LengthOnly, NO_CACHE, etag_of};
 use crate::http::routes::Endpoint;
+use crate::http::usage::CacheHit;
 use crate::http::{Shared, permits};
 
 const STALE: HeaderValue =
@@ -300,6 +301,9 @@ async fn blob(
     // A fetch records its own pull, once the blob is stored.
     if lookup == Lookup::Hit && !shared.is_watcher(request) {
         cached.record_blob_pull(digest);
+    }
+    if lookup == Lookup::Hit {
+        request.extensions_mut().insert(CacheHit);
     }
     cached.counters().served(BLOB, lookup, length(&response));
     Ok(response)

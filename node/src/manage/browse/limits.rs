@@ -17,6 +17,9 @@ pub(super) const DIGEST_DIGITS_MIN: usize = 6;
 pub(super) const QUERIES_MAX: usize = 2;
 pub(super) const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Days before today that a usage report covers by default.
+pub(super) const USAGE_DAYS: u64 = 30;
+
 /// Rows that a scan holds in memory.
 pub(super) const SCAN_ROWS: usize = 1_024;
 

@@ -37,6 +37,8 @@ pub(crate) struct Summary {
     pub(crate) arrived_at_unix_ms: Option<u64>,
     /// The last recorded pull of the manifest, by any tag or by digest.
     pub(crate) pulled_at_unix_ms: Option<u64>,
+    /// The number of pulls of the image, by any tag or by digest.
+    pub(crate) pulls: u64,
     /// `unsigned`, `signed` (not checked), `verified`, `rejected` (by the policy) or `unknown`.
     #[schema(value_type = String)]
     pub(crate) signature: Status,
@@ -124,6 +126,7 @@ impl Summary {
             pushed_at_unix_ms: origin.unwrap_or(row.pushed_at_unix_ms),
             arrived_at_unix_ms: origin.map(|_| row.pushed_at_unix_ms),
             pulled_at_unix_ms: present(used.pulled_at_unix_ms),
+            pulls: used.pulls,
             signature: Status::Unknown,
             signature_error: None,
             is_immutable: false,

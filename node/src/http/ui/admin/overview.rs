@@ -14,6 +14,7 @@ use crate::config::Role;
 use crate::content::audit::Filter;
 use crate::http::ui::chart::Chart;
 use crate::http::ui::format::Number;
+use crate::http::ui::usage::{Charts, Subject};
 use crate::http::ui::{Layout, Visit, WebError, render};
 use crate::http::web::console::{Cluster, Console};
 use crate::maintenance::archive::restorable_times;
@@ -32,6 +33,7 @@ struct OverviewPage {
     storage: Option<Storage>,
     restorable: Option<Restorable>,
     vulnerabilities: Option<Overview>,
+    usage: Option<Charts>,
 }
 
 struct Restorable {
@@ -80,10 +82,11 @@ pub(super) async fn serve(
     console: &Console<'_>,
 ) -> Result<HttpResponse, WebError> {
     let (layout, cluster) = (visit.layout("Overview"), console.cluster().await?);
-    let (storage, restorable, vulnerabilities) = tokio::join!(
+    let (storage, restorable, vulnerabilities, usage) = tokio::join!(
         figure(cluster.has_quorum, storage(visit, console)),
         figure(cluster.has_quorum, restorable(visit)),
         figure(cluster.has_quorum && layout.has_scans, findings(visit)),
+        figure(cluster.has_quorum, Charts::load(visit, Subject::Registry)),
     );
     render(&OverviewPage {
         layout,
@@ -91,6 +94,7 @@ pub(super) async fn serve(
         storage,
         restorable,
         vulnerabilities,
+        usage,
     })
 }
 

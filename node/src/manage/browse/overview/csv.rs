@@ -53,7 +53,7 @@ impl Overview {
 }
 
 /// Returns a field that a spreadsheet takes neither for a formula, nor for a number or a date.
-fn text(value: &str) -> String {
+pub(in crate::manage::browse) fn text(value: &str) -> String {
     let is_formula = value.trim_start().starts_with(['=', '+', '-', '@']);
     let lower = value.to_ascii_lowercase();
     let is_month = |word: &str| word.len() >= 3 && MONTHS.split(' ').any(|it| it.starts_with(word));

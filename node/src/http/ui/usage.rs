@@ -1,0 +1,136 @@
+//! The charts of usage over time, and the tab of a repository that shows them.
+
+use actix_web::HttpResponse;
+use askama::Template;
+use roadstead_proto::RepositoryName;
+
+use super::format::Number;
+use super::heading::Heading;
+use super::{Layout, Visit, WebError, render};
+use crate::base::format::size;
+use crate::manage::browse::{Grouping, UsageQuery, UsageReport, UsageRow, present};
+
+/// The periods that a page offers. The first is the default.
+const PERIODS: [(&str, &str); 3] = [("30d", "30 days"), ("90d", "90 days"), ("365d", "1 year")];
+
+/// The rows of each list of the largest users.
+const LARGEST_MAX: usize = 8;
+
+/// The lowest column of a value above zero, in percent.
+const HEIGHT_MIN: f64 = 2.0;
+
+/// What the charts cover.
+#[derive(Clone, Copy)]
+pub(super) enum Subject<'a> {
+    Registry,
+    Project(&'a str),
+    Repository(&'a str),
+}
+
+/// The data of `usage_charts.html`.
+pub(super) struct Charts {
+    pub(super) since: String,
+    pub(super) days: UsageReport,
+    /// Each has a title and at least one row.
+    pub(super) largest: Vec<(&'static str, UsageReport)>,
+}
+
+/// One figure for each day.
+pub(super) struct Series<'a> {
+    pub(super) tone: &'static str,
+    pub(super) peak: String,
+    pub(super) columns: Vec<Column<'a>>,
+}
+
+pub(super) struct Column<'a> {
+    pub(super) date: &'a str,
+    pub(super) figure: String,
+    /// In percent of the chart's height.
+    pub(super) height: f64,
+}
+
+#[derive(Template)]
+#[template(path = "usage.html")]
+struct UsagePage {
+    layout: Layout,
+    heading: Heading,
+    usage: Charts,
+}
+
+pub(super) async fn show(
+    visit: &Visit<'_>,
+    name: &RepositoryName,
+) -> Result<HttpResponse, WebError> {
+    render(&UsagePage {
+        layout: visit.layout(name.as_str()),
+        heading: Heading::load(visit, name, "usage").await?,
+        usage: Charts::load(visit, Subject::Repository(name.as_str())).await?,
+    })
+}
+
+impl Charts {
+    pub(super) async fn load(visit: &Visit<'_>, subject: Subject<'_>) -> Result<Self, WebError> {
+        let since = present(visit.query.text("since")).unwrap_or(PERIODS[0].0);
+        let parse = |prefix| UsageQuery::parse(prefix, since, "day");
+        let (query, parts) = match subject {
+            Subject::Registry => (parse("")?, Some(("Project", Grouping::Project))),
+            Subject::Project(name) => (parse(name)?, Some(("Repository", Grouping::Repository))),
+            Subject::Repository(name) => (parse(name)?.of_one_repository(), None),
+        };
+        let (browser, principal) = (&visit.web.browser, visit.principal()?);
+        let mut largest = Vec::new();
+        for (title, by) in parts.into_iter().chain([("Account", Grouping::Account)]) {
+            let mut query = query.clone();
+            query.by = by;
+            let mut report = browser.usage(principal, query).await?;
+            report.rows.truncate(LARGEST_MAX);
+            if !report.rows.is_empty() {
+                largest.push((title, report));
+            }
+        }
+        Ok(Self {
+            since: since.to_owned(),
+            days: browser.usage(principal, query).await?,
+            largest,
+        })
+    }
+
+    /// Returns each period's parameter and label, and whether it is shown.
+    pub(super) fn periods(&self) -> [(&'static str, &'static str, bool); 3] {
+        PERIODS.map(|(since, label)| (since, label, since == self.since))
+    }
+
+    pub(super) fn pulls(&self) -> Series<'_> {
+        self.series("info", |it| Some(it.pulls), |it| it.grouped().to_string())
+    }
+
+    pub(super) fn traffic(&self) -> Series<'_> {
+        self.series("other", |it| Some(it.traffic_bytes()), size)
+    }
+
+    pub(super) fn storage(&self) -> Series<'_> {
+        self.series("good", |it| it.stored_bytes, size)
+    }
+
+    fn series(
+        &self,
+        tone: &'static str,
+        value: fn(&UsageRow) -> Option<u64>,
+        show: fn(u64) -> String,
+    ) -> Series<'_> {
+        let peak = self.days.rows.iter().filter_map(value).max().unwrap_or(0);
+        let columns = self.days.rows.iter().map(|row| Column {
+            date: &row.name,
+            figure: value(row).map_or_else(|| "not recorded".to_owned(), show),
+            height: match value(row) {
+                None | Some(0) => 0.0,
+                Some(value) => (100.0 * value as f64 / peak as f64).max(HEIGHT_MIN),
+            },
+        });
+        Series {
+            tone,
+            peak: show(peak),
+            columns: columns.collect(),
+        }
+    }
+}
