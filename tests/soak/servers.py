@@ -24,6 +24,7 @@ BOUNDS = {
     "ROADSTEAD_ARCHIVE_HEAD_MS": "1000",
     "ROADSTEAD_ARCHIVE_MAINTENANCE_MS": "10000",
     "ROADSTEAD_DEPENDENCY_QUIET_MS": "8000",
+    "ROADSTEAD_USAGE_FLUSH_MS": "2000",
 }
 # No SDK may fall back to a cloud's metadata service, and no trace may leave the machine.
 ISOLATED = {"PATH": os.environ["PATH"], "AWS_EC2_METADATA_DISABLED": "true", "OTEL_TRACES_EXPORTER": "none"}

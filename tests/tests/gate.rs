@@ -8,7 +8,7 @@ mod document;
 mod edge;
 mod end_of_life;
 mod exceptions;
-mod fixture;
+pub(crate) mod fixture;
 mod projects;
 mod runtimes;
 mod verdicts;

@@ -13,6 +13,7 @@ pub(crate) mod pair;
 mod policy;
 mod roles;
 mod second_site;
+mod usage;
 mod users;
 mod verbs;
 mod webhooks;

@@ -18,7 +18,9 @@ use crate::admin::members;
 use crate::base::error::RegistryError;
 use crate::base::format::word;
 use crate::content::image_deletion::{Target, Version};
-use crate::manage::browse::{Browser, Error, Images, Listing, Parameters, Sort, Summary, UsageQuery, present};
+use crate::manage::browse::{
+    Browser, Error, Images, Listing, Parameters, Sort, Summary, UsageQuery, present,
+};
 
 #[derive(Debug)]
 pub(super) struct Service(pub(super) Arc<Browser>, pub(super) Metadata);

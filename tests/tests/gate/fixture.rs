@@ -68,16 +68,24 @@ pub(super) fn checks(registry: &Registry, check: &str, result: &str) -> u64 {
 }
 
 /// The wall clock of a registry.
-pub(super) struct Clock(TempDir);
+pub(crate) struct Clock(TempDir);
 
 impl Clock {
-    pub(super) fn start(setup: Setup) -> (Self, Registry) {
+    pub(crate) fn new() -> Self {
         let clock = Self(tempfile::tempdir().expect("a directory"));
         clock.set_hours(0);
-        let setup = setup
-            .variable("TZ", "UTC")
-            .with_clock(&clock.0.path().join("clock"));
-        (clock, Registry::start(setup))
+        clock
+    }
+
+    pub(crate) fn setup(&self, setup: Setup) -> Setup {
+        let file = self.0.path().join("clock");
+        setup.variable("TZ", "UTC").with_clock(&file)
+    }
+
+    pub(crate) fn start(setup: Setup) -> (Self, Registry) {
+        let clock = Self::new();
+        let registry = Registry::start(clock.setup(setup));
+        (clock, registry)
     }
 
     /// Sets the offset from the real time.
@@ -86,7 +94,7 @@ impl Clock {
     }
 
     /// Stops the clock at a time in UTC. The registry reads the file whenever it needs the time.
-    pub(super) fn set_time(&self, time: &str) {
+    pub(crate) fn set_time(&self, time: &str) {
         let next = self.0.path().join("next");
         fs::write(&next, format!("{time}\n")).expect("a writable directory");
         fs::rename(next, self.0.path().join("clock")).expect("a writable directory");

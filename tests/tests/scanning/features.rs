@@ -52,7 +52,7 @@ fn each_site_scans_a_replicated_image_and_reports_stay_local() {
 #[test]
 fn a_scan_is_not_a_pull_and_retention_removes_it_with_its_image() {
     let lab = Lab::new();
-    let registry = lab.registry();
+    let registry = Registry::start(lab.setup().variable("ROADSTEAD_USAGE_FLUSH_MS", "50"));
     let app = registry.repository("app");
     let image = push(&app, "vulnerable");
     let overview = || {
@@ -69,6 +69,11 @@ fn a_scan_is_not_a_pull_and_retention_removes_it_with_its_image() {
         json(&registry, "tag list app")["tags"][0]["pulled_at_unix_ms"],
         Value::Null
     );
+    let usage = until("the scanner's reads are counted", LONG, || {
+        let total = json(&registry, "usage --by account")["total"].take();
+        (total["background_bytes"] != 0).then_some(total)
+    });
+    assert_eq!([&usage["pulls"], &usage["sent_bytes"]], [0, 0]);
 
     cli(&registry, "gc run --older-than 0s --delete-untagged --yes").expect_exit(0);
     assert_eq!(referrers(&app, &image), files(&scan));

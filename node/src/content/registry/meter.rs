@@ -4,8 +4,8 @@
 mod tally;
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use roadstead_cluster::metadata::traffic::{self, sizes};
@@ -35,7 +35,7 @@ thread_local! {
 
 /// Returns the number of UTC days since 1970.
 pub(crate) fn today() -> u64 {
-    (unix_ms() / DAY_MS).saturating_sub(bound("ROADSTEAD_USAGE_DAYS_AGO", 0))
+    unix_ms() / DAY_MS
 }
 
 /// The counts of this node that are not yet in the metadata.

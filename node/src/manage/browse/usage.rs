@@ -175,9 +175,11 @@ impl Survey<'_> {
             })?;
         }
         for period in traffic::periods(query.since..query.today + 1, query.today) {
-            self.for_each(&period, &mut known, |name, counts| match sums.get_mut(name) {
-                Some(sum) => traffic::add(sum, counts),
-                None => drop(sums.insert(name.to_owned(), *counts)),
+            self.for_each(&period, &mut known, |name, counts| {
+                match sums.get_mut(name) {
+                    Some(sum) => traffic::add(sum, counts),
+                    None => drop(sums.insert(name.to_owned(), *counts)),
+                }
             })?;
         }
         let (mut rows, mut total) = (Vec::new(), TrafficCounts::default());
@@ -235,7 +237,9 @@ impl Survey<'_> {
             let bytes = sizes::current(self.view, name)?;
             let before = sizes::on(&sizes::history(self.view, name)?, days.start);
             row.stored_bytes = Some(bytes);
-            row.growth_bytes = bytes.checked_signed_diff(before).filter(|_| !days.is_empty());
+            row.growth_bytes = bytes
+                .checked_signed_diff(before)
+                .filter(|_| !days.is_empty());
         }
         Ok(row)
     }

@@ -89,7 +89,10 @@ impl Sum {
 pub(super) fn batches(tallies: Vec<Tally>) -> Vec<Vec<Repository>> {
     let requests: u64 = tallies.iter().map(|it| it.dropped).sum();
     if requests > 0 {
-        tracing::warn!(requests, "too many repositories and accounts to count all usage");
+        tracing::warn!(
+            requests,
+            "too many repositories and accounts to count all usage"
+        );
     }
     let mut sums = Vec::from_iter(tallies.into_iter().flat_map(|it| it.sums));
     sums.sort_unstable_by(|a, b| a.0.cmp(&b.0));

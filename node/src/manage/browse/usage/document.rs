@@ -118,8 +118,12 @@ impl UsageReport {
                 row.background_bytes,
             ];
             let counts = counts.map(|it| it.to_string()).join(",");
-            let stored = row.stored_bytes.map_or_else(String::new, |it| it.to_string());
-            let growth = row.growth_bytes.map_or_else(String::new, |it| it.to_string());
+            let stored = row
+                .stored_bytes
+                .map_or_else(String::new, |it| it.to_string());
+            let growth = row
+                .growth_bytes
+                .map_or_else(String::new, |it| it.to_string());
             lines.push(format!("{name},{counts},{stored},{growth}"));
         }
         lines.join("\r\n") + "\r\n"
