@@ -72,15 +72,24 @@ fn an_image_is_one_pull_whatever_its_platforms_and_signatures() {
     let expected = json!({ "pulls": 2, "checks": 2, "pushes": 1, "sent_bytes": sent });
     wait_for(&registry, "--since 1d", &expected);
     let tags = admin_json(&registry, "tag list team/app --sort name");
-    assert_eq!([0, 1].map(|it| tags["tags"][it]["pulls"].as_u64()), [Some(0), Some(2)]);
+    assert_eq!(
+        [0, 1].map(|it| tags["tags"][it]["pulls"].as_u64()),
+        [Some(0), Some(2)]
+    );
     assert!(page(&registry.client(), "/ui/r/team/app").contains(">2 pulls<"));
 
     admin(&registry, "repository delete team/app --yes --purge").expect_exit(0);
     let csv = admin(&registry, "usage --by repository --csv").expect_exit(0);
     let row = format!("team/app,2,2,1,{sent},0,0,0,0,0,");
-    assert!(csv.stdout.lines().nth(1).unwrap().starts_with(&row), "{csv:?}");
+    assert!(
+        csv.stdout.lines().nth(1).unwrap().starts_with(&row),
+        "{csv:?}"
+    );
     let table = admin(&registry, "usage --by account").expect_exit(0).stdout;
-    assert!(table.starts_with("ACCOUNT") && table.contains("(anonymous)"), "{table}");
+    assert!(
+        table.starts_with("ACCOUNT") && table.contains("(anonymous)"),
+        "{table}"
+    );
 }
 
 #[test]
@@ -89,7 +98,8 @@ fn watchers_replication_and_redirects_are_counted_apart() {
     let setup = quick(Setup::default()).with("access", auth::RULES);
     let setup = setup.with("middleware", redirect);
     let registry = auth::start(setup.with("policy", "watchers: [reader]"));
-    let [root, watcher] = ["root", "reader"].map(|it| auth::user(&registry, it).repository("team/app"));
+    let [root, watcher] =
+        ["root", "reader"].map(|it| auth::user(&registry, it).repository("team/app"));
     let image = root.push_image("v1", 1);
     let layer = digest(&image.layers[0]);
     watcher.head_manifest("v1").expect(200);
@@ -114,7 +124,8 @@ fn a_cache_reports_what_it_saved() {
     let upstream = Registry::start(Setup::default());
     let app = upstream.repository("app");
     let image = app.push_image("amd64", 1);
-    app.put_manifest("v1", &index(&[image.manifest.descriptor()])).expect(201);
+    app.put_manifest("v1", &index(&[image.manifest.descriptor()]))
+        .expect(201);
     let proxy = format!("remoteurl: http://{}", upstream.address());
     let cache = Registry::start(quick(Setup::default()).with("proxy", &proxy));
     let (app, layer) = (cache.repository("app"), digest(&image.layers[0]));
@@ -155,7 +166,11 @@ fn people_see_what_they_may_pull_and_owners_see_accounts() {
         for report in [printed, served.expect(200).json()] {
             let mut found = names(&report["rows"]);
             found.sort_unstable();
-            assert_eq!((&found, &report["total"]["pulls"]), (&rows, &json!(pulls)), "{name}");
+            assert_eq!(
+                (&found, &report["total"]["pulls"]),
+                (&rows, &json!(pulls)),
+                "{name}"
+            );
         }
     }
     for (name, query, pulls, has_size) in [
@@ -183,7 +198,13 @@ fn people_see_what_they_may_pull_and_owners_see_accounts() {
     }
     let boris = auth::user(&registry, "boris");
     boris.get("/ui/r/shop/web?tab=usage").expect(404);
-    for query in ["since=yesterday", "since=2999-01-01", "by=team", "prefix=A", "format=xml"] {
+    for query in [
+        "since=yesterday",
+        "since=2999-01-01",
+        "by=team",
+        "prefix=A",
+        "format=xml",
+    ] {
         boris.get(&format!("/api/v1/usage?{query}")).expect(400);
     }
 }
@@ -202,18 +223,31 @@ fn each_day_has_its_counts_and_size_for_400_days() {
         }
         app.push_image(&format!("v{day}"), day);
         wait_for(&registry, "old --since 9d", &json!({ "pushes": day }));
-        sizes.push(admin_json(&registry, "usage old")["bytes"].as_u64().unwrap());
+        sizes.push(
+            admin_json(&registry, "usage old")["bytes"]
+                .as_u64()
+                .unwrap(),
+        );
     }
     let days = admin_json(&registry, "usage old --since 2090-01-01 --by day");
-    assert_eq!(column(&days, "name"), json!(["2090-01-01", "2090-01-02", "2090-01-03"]));
+    assert_eq!(
+        column(&days, "name"),
+        json!(["2090-01-01", "2090-01-02", "2090-01-03"])
+    );
     assert_eq!(column(&days, "pushes"), json!([1, 1, 1]));
     assert_eq!(column(&days, "stored_bytes"), json!(sizes));
     let projects = admin_json(&registry, "usage old --since 1d");
-    assert_eq!(column(&projects, "growth_bytes"), json!([sizes[2] - sizes[0]]));
+    assert_eq!(
+        column(&projects, "growth_bytes"),
+        json!([sizes[2] - sizes[0]])
+    );
 
     clock.set_time("2091-02-06 12:00:00");
     let kept = admin_json(&registry, "usage old --since 2000-01-01");
-    assert_eq!((&kept["since"], &kept["total"]["pushes"]), (&json!("2090-01-02"), &json!(2)));
+    assert_eq!(
+        (&kept["since"], &kept["total"]["pushes"]),
+        (&json!("2090-01-02"), &json!(2))
+    );
 }
 
 #[test]

@@ -38,6 +38,7 @@ pub(super) struct Charts {
 /// One figure for each day.
 pub(super) struct Series<'a> {
     pub(super) tone: &'static str,
+    pub(super) since: &'a str,
     pub(super) peak: String,
     pub(super) columns: Vec<Column<'a>>,
 }
@@ -129,6 +130,7 @@ impl Charts {
         });
         Series {
             tone,
+            since: &self.days.since,
             peak: show(peak),
             columns: columns.collect(),
         }
