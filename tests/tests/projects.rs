@@ -14,6 +14,7 @@ mod policy;
 mod roles;
 mod second_site;
 mod small_changes;
+mod usage;
 mod users;
 mod verbs;
 mod webhooks;

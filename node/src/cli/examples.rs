@@ -107,6 +107,7 @@ policy show
 retention preview
 retention run
 usage team
+usage --since 30d --by project
 audit list --repository team/app --since 24h
 policy add-exception CVE-2021-44228 --project shop --until 2027-03-01 --reason 'not reachable'
 policy remove-exception CVE-2021-44228
