@@ -7,6 +7,7 @@ mod admin_pages;
 mod administrators;
 mod artifacts;
 mod charts;
+mod contents;
 mod descriptions;
 pub(crate) mod fixture;
 mod image_api;

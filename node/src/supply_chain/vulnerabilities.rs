@@ -2,6 +2,7 @@
 //!
 //! Anyone who can push can attach a report, so its size and every field are untrusted.
 
+mod attestation;
 mod end_of_life;
 mod folding;
 mod formats;
@@ -22,7 +23,7 @@ pub(crate) use self::end_of_life::EndOfLife;
 pub(crate) use self::formats::SUSE_ADVISORY;
 use self::formats::parse;
 pub(crate) use self::limits::REPORT_BYTES_MAX;
-use self::limits::{CONCURRENT_REPORTS_MAX, MANIFEST_BYTES_MAX};
+use self::limits::{CONCURRENT_REPORTS_MAX, MANIFEST_BYTES_MAX, SBOM_BYTES_MAX};
 pub(crate) use self::report::*;
 pub(crate) use self::sbom::Packages;
 pub(crate) use self::summary::{Recording, summarize};
@@ -66,39 +67,70 @@ pub(crate) async fn load(
     repository: &RepositoryName,
     referrer: &Digest,
 ) -> Result<Report, Notice> {
-    let mut report = load_with(registry, repository, referrer, parse).await?;
+    let file = Box::pin(read(registry, repository, referrer));
+    let mut report = load_with(file, |bytes| parse(&bytes)).await??;
     report.add_end_of_life();
     report.count_once();
     (report.distinct, report.details, report.sources) = Default::default();
     Ok(report)
 }
 
-/// Reads the packages of the SBOM in the manifest `referrer`, if it can be shown.
+/// Reads the packages of an SBOM, or of the one in an attestation, if they can be shown.
 pub(crate) async fn load_sbom(
     registry: &Registry,
     repository: &RepositoryName,
-    referrer: &Digest,
+    blob: &Digest,
+    is_attested: bool,
 ) -> Option<Packages> {
-    let parse = |bytes: &[u8]| sbom::parse(bytes).ok_or(Notice::UnknownFormat);
-    load_with(registry, repository, referrer, parse).await.ok()
+    let parse = move |file: Option<Bytes>| match is_attested {
+        true => sbom::parse(&attestation::predicate(file?)?),
+        false => sbom::parse(&file?),
+    };
+    let file = Box::pin(read_sbom(registry, repository, blob));
+    load_with(file, parse).await.ok()?
 }
 
-async fn load_with<T: Send + 'static>(
+/// Reads the predicate of an attestation, unless that is malformed or too large.
+pub(crate) async fn load_predicate(
     registry: &Registry,
     repository: &RepositoryName,
-    referrer: &Digest,
-    parse: fn(&[u8]) -> Result<T, Notice>,
-) -> Result<T, Notice> {
+    blob: &Digest,
+) -> Result<Option<Bytes>, RegistryError> {
+    // The copy releases the rest of the attestation.
+    let extract =
+        |file: Option<Bytes>| Some(Bytes::copy_from_slice(&attestation::predicate(file?)?));
+    let file = Box::pin(read_sbom(registry, repository, blob));
+    match load_with(file, extract).await {
+        // A cache has yet to fetch it.
+        Err(RegistryError::BlobUnknown(_)) => Ok(None),
+        loaded => loaded,
+    }
+}
+
+/// Reads and parses a file in one of the slots that bound the memory of all such files.
+async fn load_with<F: Send + 'static, T: Send + 'static, E: From<RegistryError>>(
+    file: impl Future<Output = Result<F, E>>,
+    parse: impl FnOnce(F) -> T + Send + 'static,
+) -> Result<T, E> {
     static SLOTS: Semaphore = Semaphore::const_new(CONCURRENT_REPORTS_MAX);
     let slot = SLOTS.acquire().await;
-    let bytes = Box::pin(read(registry, repository, referrer)).await?;
+    let file = file.await?;
     let parsing = spawn_blocking(move || {
         let _slot = slot;
-        parse(&bytes)
+        parse(file)
     });
-    parsing
-        .await
-        .map_err(|error| RegistryError::Internal(error.into()))?
+    let parsed = parsing.await;
+    Ok(parsed.map_err(|error| RegistryError::Internal(error.into()))?)
+}
+
+/// Returns `None` if the file is too large.
+async fn read_sbom(
+    registry: &Registry,
+    repository: &RepositoryName,
+    blob: &Digest,
+) -> Result<Option<Bytes>, RegistryError> {
+    let (bytes, size) = registry.read_blob(repository, blob, SBOM_BYTES_MAX).await?;
+    Ok((size <= SBOM_BYTES_MAX).then_some(bytes))
 }
 
 async fn read(

@@ -4,9 +4,10 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use roadstead_tests::fixture::{self, descriptor};
 use roadstead_tests::visitor::text;
+use roadstead_tests::wait::{LONG, until};
 use serde_json::json;
 
-use super::scenario::{CVE, Lab, cli, json, push, put, settled};
+use super::scenario::{self, CVE, Lab, cli, json, push, put, settled};
 
 #[test]
 fn a_search_lists_affected_images_and_their_workloads_by_access() {
@@ -79,6 +80,9 @@ fn a_search_lists_affected_images_and_their_workloads_by_access() {
         let page = get(user, &format!("/ui/vulnerabilities?q={CVE}")).expect(200);
         assert!(text(&page).contains("team/app") && !text(&page).contains("secret/app"));
         assert_eq!(text(&page).contains("shop/pod/web"), user == "dev");
+        let export = get(user, &format!("/ui/vulnerabilities?q={CVE}&format=csv")).expect(200);
+        assert!(text(&export).contains("team/app") && !text(&export).contains("secret/app"));
+        assert_eq!(text(&export).contains("shop/pod/web"), user == "dev");
         let overview = get(user, "/api/v1/vulnerabilities/overview").json();
         assert_eq!(
             [
@@ -95,6 +99,51 @@ fn a_search_lists_affected_images_and_their_workloads_by_access() {
         &format!("/ui/sbom/secret/app@{}", sbom.as_str().unwrap()),
     )
     .expect(404);
+}
+
+#[test]
+fn an_export_has_every_affected_image_with_its_platform() {
+    const COPIES: usize = 51;
+    let lab = Lab::new();
+    let registry = lab.registry();
+    let _worker = lab.worker(&registry, &[]);
+    let (first, client) = (registry.repository("007"), registry.client());
+    let image = push(&first, "vulnerable");
+    let mut entry = image.descriptor();
+    entry["platform"] = json!({ "os": "=A(1)", "architecture": "arm64" });
+    put(&first, "1.10", fixture::index(&[entry]));
+    settled(&registry, "007:1.10");
+    for number in 0..COPIES {
+        let repository = registry.repository(&format!("copy/{number:02}"));
+        put(&repository, "1.10", scenario::image(&repository, "vulnerable"));
+    }
+    let report = lab.write("in-use", "007:1.10");
+    cli(&registry, &format!("in-use report --source prod {report}")).expect_exit(0);
+    let api = format!("/api/v1/vulnerabilities/search?q={CVE}");
+    let page = until("every image is scanned", LONG, || {
+        Some(client.get(&api).json()).filter(|it| it["images"]["total"] == COPIES + 1)
+    });
+    assert!(page["images"]["next"].is_string());
+
+    for path in [api, format!("/ui/vulnerabilities?q={CVE}")] {
+        let export = |format: &str| client.get(&format!("{path}&format={format}"));
+        let images = export("json").expect(200).json()["images"]["items"].take();
+        assert_eq!(images[COPIES]["platform"], "linux");
+        let digest = image.digest();
+        let csv = export("csv").expect(200);
+        assert!(csv.header("content-type").starts_with("text/csv"));
+        let rows = Vec::from_iter(text(&csv).lines().map(str::to_owned));
+        assert_eq!(rows.len(), COPIES + 2);
+        assert_eq!(
+            rows[..3],
+            [
+                "repository,tags,digest,platform,severity,fix,packages,in_use,workloads".to_owned(),
+                format!("'007,vulnerable 1.10,{digest},'=A(1)/arm64,critical,yes,,yes,prod"),
+                format!("copy/00,'1.10,{digest},linux,critical,yes,,no,"),
+            ]
+        );
+        export("xml").expect(400);
+    }
 }
 
 #[test]

@@ -62,7 +62,6 @@ impl Call<'_> {
             "tags" => json(&tags(self).await?),
             "artifact" => json(&artifact(self).await?),
             "vulnerabilities" => json(&vulnerabilities(self).await?),
-            "vulnerabilities/search" => json(&affected(self).await?),
             "sboms" => json(&sboms(self).await?),
             "sboms/packages" => json(&packages(self).await?),
             "history" => json(&history(self).await?),
@@ -180,19 +179,22 @@ async fn vulnerabilities(call: &Call<'_>) -> Result<Vec<Scan>, WebError> {
 }
 
 /// Lists the scanned images that have a vulnerability, and where they run.
-#[utoipa::path(get, path = "/vulnerabilities/search", responses((status = OK, body = Affected)), params(
+#[utoipa::path(get, path = "/vulnerabilities/search", responses((status = OK, content(
+    (Affected = "application/json"), (String = "text/csv"),
+))), params(
     ("q" = String, Query, description = "The ID of a vulnerability or an advisory, or part of a package name.", example = "CVE-2021-44228"),
     ("repository" = Option<String>, Query, description = "A name or pattern."),
     ("in_use" = Option<bool>, Query, description = "`true` lists only images in use."),
+    ("format" = Option<String>, Query, description = "`json` or `csv`. Exports all images, unless `limit` is set."),
     Paging,
 ))]
-async fn affected(call: &Call<'_>) -> Result<Affected, WebError> {
-    let (query, browser) = (&call.query, &call.web.browser);
-    let listing = query.paging().listing(Sort::SEARCH)?;
-    let (pattern, only_in_use) = (query.text("repository"), query.flag("in_use")?);
-    Ok(browser
-        .affected(&call.principal, listing, pattern, only_in_use)
-        .await?)
+pub(super) async fn affected(call: &Call<'_>) -> Result<Reply, WebError> {
+    let wants_csv = overview::wants_csv(&call.query)?;
+    let found = overview::search(call.web, &call.principal, &call.query).await?;
+    if wants_csv {
+        return Ok(Reply::csv(found.to_csv()));
+    }
+    Reply::json(&found)
 }
 
 /// Returns the most widespread findings, the worst repositories and the coverage of the scans.
@@ -231,18 +233,20 @@ async fn sboms(call: &Call<'_>) -> Result<Vec<Sbom>, WebError> {
 #[utoipa::path(get, path = "/sboms/packages", responses((status = OK, body = Packages)), params(
     ("repository" = String, Query, example = "team/app"),
     ("digest" = String, Query, description = "The digest of the SBOM's manifest."),
+    ("blob" = Option<String>, Query, description = "The digest of its file, if the manifest has several."),
 ))]
 async fn packages(call: &Call<'_>) -> Result<Packages, WebError> {
     let name = call.repository()?;
-    let digest = call
-        .required("digest")?
-        .parse()
-        .map_err(RegistryError::from)?;
-    let packages = call.web.browser.packages(&call.principal, &name, &digest);
+    let (browser, wanted) = (&call.web.browser, call.required("digest")?);
+    let digest = Reference::Digest(wanted.parse().map_err(RegistryError::from)?);
+    let sboms = browser.sboms(&call.principal, &name, &digest).await?;
     let message = "the manifest is not a readable CycloneDX, SPDX or Syft SBOM in JSON format";
-    packages
-        .await?
-        .ok_or_else(|| WebError::Unknown(message.to_owned()))
+    let unknown = || WebError::Unknown(message.to_owned());
+    let sbom = sboms
+        .iter()
+        .find(|it| it.is(wanted, call.query.text("blob")));
+    let packages = browser.packages(&name, sbom.ok_or_else(unknown)?).await;
+    packages.ok_or_else(unknown)
 }
 
 /// Lists the changes of a tag, newest first.

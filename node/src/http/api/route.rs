@@ -130,6 +130,7 @@ impl<'a> Route<'a> {
             Self::Query("vulnerabilities/overview") => {
                 operations::vulnerability_overview(call).await
             }
+            Self::Query("vulnerabilities/search") => operations::affected(call).await,
             Self::Query(path) => call.dispatch(path).await.map(Reply::encoded),
             Self::Description => content::description(call).await,
             Self::Trash => content::trash(call).await,

@@ -1,6 +1,6 @@
 //! The page of an image, index, chart or other artifact.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use actix_web::HttpResponse;
 use askama::Template;
@@ -13,7 +13,8 @@ use super::{Layout, Visit, WebError, delete, render};
 use crate::base::error::RegistryError;
 use crate::config::{Action, Role};
 use crate::manage::browse::{
-    Artifact, Batch, ChartFile, ChartText, Child, Kind, Layer, Pair, Sbom, Scan, TagChange,
+    Artifact, Attachment, Batch, ChartFile, ChartText, Child, Kind, Layer, Pair, Sbom, Scan,
+    TagChange, is_sbom, predicate_label,
 };
 use crate::supply_chain::scan_queue;
 use crate::supply_chain::vulnerabilities::Packages;
@@ -101,11 +102,10 @@ pub(super) async fn show(
         }
         ("sbom", _) => {
             page.sboms = browser.sboms(principal, name, &digest).await?;
-            let is_wanted = |it: &Sbom| it.digest == visit.query.text("sbom");
+            let is_wanted = |it: &Sbom| it.is(visit.query.text("sbom"), visit.query.text("blob"));
             page.shown_sbom = page.sboms.iter().position(is_wanted).unwrap_or(0);
             if let Some(sbom) = page.sboms.get(page.shown_sbom) {
-                let sbom = sbom.digest.parse().map_err(RegistryError::from)?;
-                page.packages = browser.packages(principal, name, &sbom).await?;
+                page.packages = browser.packages(name, sbom).await;
             }
         }
         (tab @ ("readme" | "values"), _) if page.artifact.summary.kind == Kind::Chart => {
@@ -131,6 +131,7 @@ impl ArtifactPage<'_> {
     /// Returns each tab's ID, its label and whether it is the current one.
     fn tabs(&self) -> Vec<(&'static str, &'static str, bool)> {
         let summary = &self.artifact.summary;
+        let attests_sbom = self.artifact.predicate_types.iter().any(|it| is_sbom(it));
         let tabs = [
             ("overview", "Overview", true),
             ("readme", "README", summary.kind == Kind::Chart),
@@ -143,7 +144,7 @@ impl ArtifactPage<'_> {
             (
                 "sbom",
                 "SBOM",
-                summary.kind.is_image() || summary.kind == Kind::Sbom,
+                summary.kind.is_image() || summary.kind == Kind::Sbom || attests_sbom,
             ),
             ("history", "History", summary.tag.is_some()),
             ("manifest", "Manifest", true),
@@ -180,10 +181,10 @@ impl ArtifactPage<'_> {
 
     fn sections(&self) -> [(&'static str, &[Pair]); 4] {
         let artifact = &self.artifact;
-        let title = if artifact.summary.kind == Kind::Chart {
-            "Chart"
-        } else {
-            "Configuration"
+        let title = match artifact.summary.kind {
+            Kind::Chart => "Chart",
+            Kind::Model => "Model",
+            _ => "Configuration",
         };
         [
             (title, artifact.config.as_slice()),
@@ -194,7 +195,33 @@ impl ArtifactPage<'_> {
     }
 }
 
+/// Such as `Attestation: Provenance, SBOM`.
+fn kind_label(kind: Kind, predicate_types: &[String]) -> String {
+    let known = predicate_types.iter().filter_map(|it| predicate_label(it));
+    let known = Vec::from_iter(BTreeSet::from_iter(known));
+    if known.is_empty() {
+        return kind.label().to_owned();
+    }
+    format!("{}: {}", Kind::Attestation.label(), known.join(", "))
+}
+
+impl Attachment {
+    fn label(&self) -> String {
+        kind_label(self.kind, &self.predicate_types)
+    }
+}
+
+impl Sbom {
+    fn label(&self) -> &str {
+        self.predicate_type.as_ref().unwrap_or(&self.artifact_type)
+    }
+}
+
 impl Artifact {
+    fn label(&self) -> String {
+        kind_label(self.summary.kind, &self.predicate_types)
+    }
+
     fn description(&self) -> Option<&str> {
         let mut pairs = self.annotations.iter().chain(&self.labels);
         Some(

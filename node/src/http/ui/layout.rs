@@ -179,6 +179,10 @@ impl Layout {
         match summary.kind {
             Kind::Image | Kind::Index => format!("docker pull {name}{reference}"),
             Kind::Chart => format!("helm pull oci://{name}{reference}{option}"),
+            Kind::Model if summary.is_docker_model() => {
+                format!("docker model pull {name}{reference}")
+            }
+            Kind::Model => format!("modctl pull {name}{reference}{option}"),
             _ => format!("oras pull {name}{reference}{option}"),
         }
     }

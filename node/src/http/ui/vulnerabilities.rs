@@ -1,8 +1,8 @@
 //! The overview of vulnerabilities, the search for one, a new scan, and the download of an SBOM or a
 //! report.
 
-use actix_web::HttpResponse;
 use actix_web::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, HeaderValue};
+use actix_web::{HttpResponse, HttpResponseBuilder};
 use askama::Template;
 use roadstead_proto::{Digest, Reference, RepositoryName};
 
@@ -13,7 +13,10 @@ use crate::base::error::RegistryError;
 use crate::http::scanner;
 use crate::http::web::console::Console;
 use crate::http::web::overview;
-use crate::manage::browse::{Affected, AffectedImage, Overview, Sort};
+use crate::manage::browse::{Affected, AffectedImage, Overview, Sbom};
+
+const CSV: &str = "text/csv; charset=utf-8";
+const JSON: &str = "application/json";
 
 #[derive(Template)]
 #[template(path = "vulnerabilities.html")]
@@ -38,23 +41,21 @@ pub(super) async fn search(visit: &Visit<'_>) -> Result<HttpResponse, WebError> 
     if query.text("q").trim().is_empty() {
         let found = overview::read(visit.web, principal, query).await?;
         if overview::wants_csv(query)? {
-            return Ok(HttpResponse::Ok()
-                .content_type("text/csv; charset=utf-8")
-                .insert_header((
-                    CONTENT_DISPOSITION,
-                    "attachment; filename=\"vulnerabilities.csv\"",
-                ))
-                .body(found.to_csv()));
+            return Ok(attachment("vulnerabilities.csv", CSV).body(found.to_csv()));
         }
         page.overview = Some(found);
     } else {
-        let listing = query.paging().listing(Sort::SEARCH)?;
-        let (pattern, only_in_use) = (query.text("repository"), query.flag("in_use")?);
-        let found = visit
-            .web
-            .browser
-            .affected(principal, listing, pattern, only_in_use);
-        let (found, id) = (found.await?, page.id());
+        let wants_csv = overview::wants_csv(query)?;
+        let (found, id) = (
+            overview::search(visit.web, principal, query).await?,
+            page.id(),
+        );
+        if wants_csv {
+            return Ok(attachment("affected-images.csv", CSV).body(found.to_csv()));
+        }
+        if query.text("format") == "json" {
+            return Ok(attachment("affected-images.json", JSON).json(found));
+        }
         for image in &found.images.items {
             let name = image.repository.parse()?;
             let rulings = visit.web.browser.rulings(principal, &name, &image.digest)?;
@@ -65,6 +66,16 @@ pub(super) async fn search(visit: &Visit<'_>) -> Result<HttpResponse, WebError> 
         page.affected = Some(found);
     }
     render(&page)
+}
+
+fn attachment(file: &str, content_type: &str) -> HttpResponseBuilder {
+    let mut response = HttpResponse::Ok();
+    response.content_type(content_type);
+    response.insert_header((
+        CONTENT_DISPOSITION,
+        format!("attachment; filename=\"{file}\""),
+    ));
+    response
 }
 
 impl SearchPage {
@@ -97,14 +108,22 @@ pub(super) async fn download(
     let (browser, principal) = (&visit.web.browser, visit.principal()?);
     let wanted = reference.to_string();
     let found = if is_sbom {
-        let mut sboms = browser
-            .sboms(principal, &name, reference)
-            .await?
-            .into_iter();
-        let sbom = sboms.find(|it| it.digest == wanted);
-        sbom.map(|it| match it.artifact_type.ends_with("json") {
-            true => (it.blob, "attachment; filename=\"sbom.json\""),
-            false => (it.blob, "attachment; filename=\"sbom.txt\""),
+        let sboms = browser.sboms(principal, &name, reference).await?;
+        let is_wanted = |it: &Sbom| it.is(&wanted, visit.query.text("blob"));
+        let sbom = sboms
+            .into_iter()
+            .find(is_wanted)
+            .ok_or(WebError::NotFound)?;
+        if let Some(content) = browser.attested_file(&name, &sbom).await? {
+            let mut response = match content.trim_ascii_start().starts_with(b"{") {
+                true => attachment("sbom.json", JSON),
+                false => attachment("sbom.txt", "text/plain"),
+            };
+            return Ok(response.body(content));
+        }
+        Some(match sbom.artifact_type.ends_with("json") {
+            true => (sbom.blob, "attachment; filename=\"sbom.json\""),
+            false => (sbom.blob, "attachment; filename=\"sbom.txt\""),
         })
     } else {
         let mut scans = browser

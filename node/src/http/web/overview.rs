@@ -1,10 +1,11 @@
-//! The overview of vulnerabilities, as the web UI and the JSON API request and export it.
+//! The overview of vulnerabilities and the search for one, as the web UI and the JSON API request and
+//! export them.
 
 use super::{Web, WebError};
 use crate::auth::Principal;
 use crate::http::request::Query;
 use crate::manage::browse::limits::OVERVIEW_MAX;
-use crate::manage::browse::{Overview, OverviewQuery, present};
+use crate::manage::browse::{Affected, Overview, OverviewQuery, Sort, present};
 
 /// Returns whether a request asks for the export.
 pub(in crate::http) fn wants_csv(query: &Query) -> Result<bool, WebError> {
@@ -15,6 +16,24 @@ pub(in crate::http) fn wants_csv(query: &Query) -> Result<bool, WebError> {
             "format must be json or csv".to_owned(),
         )),
     }
+}
+
+/// A request that names a format gets all affected images, unless it sets a limit.
+pub(in crate::http) async fn search(
+    web: &Web,
+    principal: &Principal,
+    query: &Query,
+) -> Result<Affected, WebError> {
+    let (browser, listing) = (&web.browser, query.paging().listing(Sort::SEARCH)?);
+    let (pattern, only_in_use) = (query.text("repository"), query.flag("in_use")?);
+    if query.text("format").is_empty() || !query.text("limit").is_empty() {
+        return Ok(browser
+            .affected(principal, listing, pattern, only_in_use)
+            .await?);
+    }
+    Ok(browser
+        .all_affected(principal, listing, pattern, only_in_use)
+        .await?)
 }
 
 /// An export has all rows, unless the request sets a limit.

@@ -1,5 +1,6 @@
 //! The search for the images that have a vulnerability.
 
+mod csv;
 mod text;
 
 use roadstead_cluster::metadata::view::ViewExt;
@@ -10,7 +11,8 @@ use roadstead_proto::rpc::state::InUseImage;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::limits::IMAGE_TAGS_MAX;
+use super::limits::{ENTRIES_MAX, EXPORT_MAX, IMAGE_TAGS_MAX};
+use super::platforms::Source;
 use super::running::{incomplete_sources, not_stored};
 use super::scope::Scope;
 use super::{Browser, Coverage, Error, Listing, Page, Selection};
@@ -37,6 +39,8 @@ pub(crate) struct Affected {
 pub(crate) struct AffectedImage {
     pub(crate) repository: String,
     pub(crate) digest: String,
+    /// Null if the image names none, or its config cannot be read.
+    pub(crate) platform: Option<String>,
     /// The first tags of the manifest and of the indexes that contain it.
     pub(crate) tags: Vec<String>,
     pub(crate) severity: Severity,
@@ -47,6 +51,8 @@ pub(crate) struct AffectedImage {
     pub(crate) is_in_use: bool,
     /// Empty unless the caller may push to or delete from the repository.
     pub(crate) used_by: Vec<Usage>,
+    #[serde(skip)]
+    source: Source,
 }
 
 /// An in-use source that runs an image.
@@ -59,6 +65,7 @@ pub(crate) struct Usage {
 struct Search {
     scope: Scope,
     query: scans::Query,
+    tags_max: usize,
 }
 
 impl Browser {
@@ -71,14 +78,52 @@ impl Browser {
         pattern: &str,
         only_in_use: bool,
     ) -> Result<Affected, Error> {
+        self.find_affected(principal, listing, pattern, only_in_use, IMAGE_TAGS_MAX)
+            .await
+    }
+
+    /// Like [`Self::affected`], with all images on one page.
+    pub(crate) async fn all_affected(
+        &self,
+        principal: &Principal,
+        listing: Listing,
+        pattern: &str,
+        only_in_use: bool,
+    ) -> Result<Affected, Error> {
+        let listing = listing.with_limit(EXPORT_MAX);
+        let found = self.find_affected(principal, listing, pattern, only_in_use, ENTRIES_MAX);
+        let affected = found.await?;
+        if affected.images.next.is_some() {
+            return Err(Error::Invalid(format!(
+                "more than {EXPORT_MAX} images are affected; export fewer repositories at a time"
+            )));
+        }
+        Ok(affected)
+    }
+
+    async fn find_affected(
+        &self,
+        principal: &Principal,
+        listing: Listing,
+        pattern: &str,
+        only_in_use: bool,
+        tags_max: usize,
+    ) -> Result<Affected, Error> {
         let text = text::normalize(&listing.text)?;
         let search = Search {
             query: scans::Query::new(&text),
             scope: Scope::new(principal, pattern, only_in_use, self.updates.clone())?,
+            tags_max,
         };
-        let affected = self.read(move |view| search.run(view, &listing)).await?;
+        let mut affected = self.read(move |view| search.run(view, &listing)).await?;
         if affected.images.total == 0 {
             text::check_unmatched(&text)?;
+        }
+        let images = &mut affected.images.items;
+        let sources = Vec::from_iter(images.iter_mut().map(|it| std::mem::take(&mut it.source)));
+        let platforms = Box::pin(self.resolve_platforms(&sources)).await;
+        for (image, platform) in images.iter_mut().zip(platforms) {
+            image.platform = platform;
         }
         Ok(affected)
     }
@@ -146,9 +191,9 @@ impl Search {
         let mut tags = Vec::new();
         for digest in scans::with_indexes(view, repository, digest)? {
             let prefix = keys::tags_of(repository, &digest);
-            let found = view.keys(&prefix, &[], IMAGE_TAGS_MAX - tags.len())?;
+            let found = view.keys(&prefix, &[], self.tags_max - tags.len())?;
             tags.extend(found.iter().map(|key| keys::last_part(key)));
-            if tags.len() == IMAGE_TAGS_MAX {
+            if tags.len() == self.tags_max {
                 break;
             }
         }
@@ -163,6 +208,8 @@ impl Search {
         Ok(Some(AffectedImage {
             repository: repository.to_owned(),
             digest: digest.to_owned(),
+            platform: None,
+            source: Source::of(view, repository, digest)?,
             tags,
             severity: finding.severity.into(),
             is_fixable: finding.is_fixable,

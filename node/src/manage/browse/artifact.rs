@@ -4,6 +4,7 @@ use futures::future::join_all;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, View, keys, sightings};
 use roadstead_cluster::{read, unix_ms};
+use roadstead_proto::digest_tag::cosign_subject;
 use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 use serde::Serialize;
 use serde_json::Value;
@@ -13,6 +14,7 @@ use utoipa::ToSchema;
 use super::attachments::{Attachment, Attachments};
 use super::document::{self, Document, Entry};
 use super::limits::{DOCUMENT_BYTES_MAX, ENTRIES_MAX, STORE_TIMEOUT, UPSTREAM_CHECKS_MAX};
+use super::platforms::Source;
 use super::text::{Notices, short_name};
 use super::{Browser, Error, Kind, Pair, Summary, authorize, config, present};
 use crate::auth::Principal;
@@ -27,10 +29,12 @@ pub(crate) struct Artifact {
     pub(crate) indexes: Vec<String>,
     /// The digest of the manifest that this one is attached to.
     pub(crate) subject: Option<String>,
+    /// What an attestation states, such as `https://slsa.dev/provenance/v1`.
+    pub(crate) predicate_types: Vec<String>,
     /// The entries of an index, except attestations.
     pub(crate) manifests: Vec<Child>,
     pub(crate) layers: Vec<Layer>,
-    /// Selected fields of the image config or chart metadata, for display.
+    /// Selected fields of the config of an image, a chart or a model, for display.
     pub(crate) config: Vec<Pair>,
     pub(crate) environment: Vec<Pair>,
     pub(crate) labels: Vec<Pair>,
@@ -39,6 +43,8 @@ pub(crate) struct Artifact {
     pub(crate) attachments: Vec<Attachment>,
     /// What was left out because it is malformed, too large or unavailable.
     pub(crate) notices: Vec<String>,
+    #[serde(skip)]
+    attested: Option<Source>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -74,6 +80,9 @@ impl Browser {
             self.read_manifest(principal, name, reference, load).await?;
         self.complete(name, std::slice::from_mut(&mut artifact.summary))
             .await;
+        let attested = Box::pin(self.resolve_platforms(artifact.attested.as_slice())).await;
+        let attested = attested.into_iter().flatten();
+        artifact.summary.platforms.extend(attested);
         if let Some(digest) = config {
             match timeout(STORE_TIMEOUT, self.read_config(name, &digest)).await {
                 Ok(Ok(Some(config @ Value::Object(_)))) => {
@@ -196,7 +205,13 @@ fn load(
         .iter()
         .filter(|it| it.attested().is_none());
     let children = notices.list("manifests", children).into_iter();
-    let has_config = matches!(summary.kind, Kind::Image | Kind::Chart);
+    let has_config = matches!(summary.kind, Kind::Image | Kind::Chart | Kind::Model);
+    let predicate_types = document.predicate_types();
+    let is_attestation = summary.kind == Kind::Attestation || !predicate_types.is_empty();
+    let tagged = tags.iter().find_map(|tag| cosign_subject(tag));
+    // BuildKit's attestations may name no subject, but their index does.
+    let subject = present(row.subject.as_str()).or(tagged.as_ref().map(Digest::as_str));
+    let attested = is_attestation.then(|| Source::of(view, repository, subject.unwrap_or(digest)));
     let artifact = Artifact {
         manifests: children
             .map(|entry| child(view, repository, entry))
@@ -204,7 +219,9 @@ fn load(
         layers: notices.list("layers", document.layers().iter().map(layer)),
         annotations: notices.pairs("annotations", &row.annotations),
         attachments: Attachments::new(view, repository).tree(digest, &indexes, &mut notices)?,
+        attested: attested.transpose()?,
         subject: present(row.subject),
+        predicate_types,
         summary,
         tags,
         indexes,
@@ -234,7 +251,8 @@ fn layer(entry: &Entry) -> Layer {
         media_type: Some(short_name(entry.media_type())),
         size: entry.size,
         title: entry
-            .annotation("org.opencontainers.image.title")
+            .annotation("org.cncf.model.filepath")
+            .or(entry.annotation("org.opencontainers.image.title"))
             .map(short_name),
         created_by: None,
     }

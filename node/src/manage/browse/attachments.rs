@@ -1,7 +1,7 @@
 //! Finds what is attached to a manifest: OCI referrers, cosign tags and BuildKit attestations.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, View, keys};
@@ -22,7 +22,18 @@ pub(crate) struct Attachment {
     pub(crate) depth: u8,
     pub(crate) kind: Kind,
     pub(crate) artifact_type: String,
+    /// What an attestation states, such as `https://slsa.dev/provenance/v1`.
+    pub(crate) predicate_types: Vec<String>,
+    /// The platform that an attestation in an index is about.
+    pub(crate) platform: Option<String>,
     pub(crate) pushed_at_unix_ms: u64,
+}
+
+/// Returns the BuildKit attestations that an index lists for one of its images.
+pub(super) fn listed_attestations(index: &Document, image: &str) -> BTreeSet<String> {
+    let entries = index.manifests().iter();
+    let entries = entries.filter(|entry| entry.attested() == Some(image));
+    entries.map(|entry| entry.digest.to_string()).collect()
 }
 
 /// Reads attachments within one budget.
@@ -52,18 +63,21 @@ impl<'a> Attachments<'a> {
         indexes: &[String],
         notices: &mut Notices,
     ) -> Result<Vec<Attachment>, Fault> {
-        let mut attestations = BTreeSet::new();
+        let mut platforms = BTreeMap::new();
         for index in indexes.iter().map(String::as_str).chain([digest]) {
-            for entry in Document::brief(self.view, self.repository, index)?.manifests() {
-                if entry
-                    .attested()
-                    .is_some_and(|it| it == digest || index == digest)
+            let document = Document::brief(self.view, self.repository, index)?;
+            for entry in document.manifests() {
+                if let Some(image) = entry.attested()
+                    && (image == digest || index == digest)
                 {
-                    attestations.insert(entry.digest.to_string());
+                    platforms.insert(entry.digest.to_string(), document.platform_of(image));
                 }
             }
         }
-        let mut pending = self.of(digest, 0, attestations)?;
+        let mut pending = self.of(digest, 0, platforms.keys().cloned().collect())?;
+        for attachment in &mut pending {
+            attachment.platform = platforms.remove(&attachment.digest).flatten();
+        }
         pending.reverse();
         let mut tree = Vec::new();
         while let Some(next) = pending.pop().filter(|_| tree.len() <= ENTRIES_MAX) {
@@ -102,14 +116,16 @@ impl<'a> Attachments<'a> {
             self.count += 1;
             if let Some(row) = read::manifest(view, repository, &digest)? {
                 self.bytes += row.size;
-                let (kind, artifact_type) =
-                    Kind::of(&row, &Document::brief(view, repository, &digest)?);
+                let document = Document::brief(view, repository, &digest)?;
+                let (kind, artifact_type) = Kind::of(&row, &document);
                 let pushed_at_unix_ms = row.pushed_at_unix_ms;
                 found.push(Attachment {
                     digest,
                     depth,
                     kind,
                     artifact_type,
+                    predicate_types: document.predicate_types(),
+                    platform: None,
                     pushed_at_unix_ms,
                 });
             }

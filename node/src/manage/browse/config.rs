@@ -1,4 +1,4 @@
-//! Image configs and Helm chart metadata. Both are arbitrary blobs, so no shape is assumed.
+//! The configs of images, Helm charts and models. They are arbitrary blobs, so no shape is assumed.
 
 use roadstead_proto::{Digest, RepositoryName};
 use serde::de::DeserializeOwned;
@@ -10,7 +10,7 @@ use super::text::Notices;
 use super::{Browser, Kind, present};
 use crate::base::error::RegistryError;
 
-/// The displayed fields, each with its JSON pointer.
+/// The displayed fields, each with its JSON pointer. Of two with one name, the first that is set counts.
 const IMAGE_FIELDS: &[(&str, &str)] = &[
     ("Created", "/created"),
     ("Author", "/author"),
@@ -34,6 +34,28 @@ const CHART_FIELDS: &[(&str, &str)] = &[
     ("Maintainers", "/maintainers"),
     ("Dependencies", "/dependencies"),
 ];
+const MODELPACK_FIELDS: &[(&str, &str)] = &[
+    ("Name", "/descriptor/name"),
+    ("Version", "/descriptor/version"),
+    ("Description", "/descriptor/description"),
+    ("Family", "/descriptor/family"),
+    ("Architecture", "/config/architecture"),
+    ("Parameters", "/config/paramSize"),
+    ("Format", "/config/format"),
+    ("Precision", "/config/precision"),
+    ("Quantization", "/config/quantization"),
+    ("Licenses", "/descriptor/licenses"),
+];
+/// Docker Model Runner writes these fields in `config`, and its specification in `config.gguf`.
+const DOCKER_MODEL_FIELDS: &[(&str, &str)] = &[
+    ("Family", "/config/architecture"),
+    ("Family", "/config/gguf/architecture"),
+    ("Parameters", "/config/parameters"),
+    ("Parameters", "/config/gguf/parameter_count"),
+    ("Format", "/config/format"),
+    ("Quantization", "/config/quantization"),
+    ("Quantization", "/config/gguf/quantization"),
+];
 
 impl Browser {
     /// Returns `None` if the blob is too large or malformed.
@@ -56,14 +78,17 @@ impl Browser {
 }
 
 pub(super) fn describe(artifact: &mut Artifact, config: &Value, notices: &mut Notices) {
-    let fields = if artifact.summary.kind == Kind::Chart {
-        CHART_FIELDS
-    } else {
-        IMAGE_FIELDS
+    let fields = match artifact.summary.kind {
+        Kind::Chart => CHART_FIELDS,
+        Kind::Model if artifact.summary.is_docker_model() => DOCKER_MODEL_FIELDS,
+        Kind::Model => MODELPACK_FIELDS,
+        _ => IMAGE_FIELDS,
     };
     let fields = fields
         .iter()
         .filter_map(|(name, pointer)| Some((name, present(text(config.pointer(pointer)?))?)));
+    let mut fields = Vec::from_iter(fields);
+    fields.dedup_by_key(|(name, _)| *name);
     artifact.config = notices.pairs("fields", fields);
 
     let (variables, labels, history) = (

@@ -1,20 +1,31 @@
 //! The parts of a stored manifest that are displayed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::read;
 use roadstead_proto::Digest;
 use serde::Deserialize;
 
-use super::limits::{DEPTH_MAX, SUMMARY_BYTES_MAX};
+use super::limits::{DEPTH_MAX, PREDICATE_TYPES_MAX, SUMMARY_BYTES_MAX};
+use super::text::short_name;
 use crate::base::image::Platform;
+
+/// The annotations that name the predicate type of an attestation: those of BuildKit, of cosign's
+/// tags and of Sigstore bundles.
+const PREDICATE_TYPES: [&str; 3] = [
+    "in-toto.io/predicate-type",
+    "predicateType",
+    BUNDLE_PREDICATE,
+];
+pub(super) const BUNDLE_PREDICATE: &str = "dev.sigstore.bundle.predicateType";
 
 #[derive(Debug, Default, Deserialize)]
 pub(super) struct Document {
     pub(super) config: Option<Entry>,
     layers: Option<Vec<Entry>>,
     manifests: Option<Vec<Entry>>,
+    annotations: Option<BTreeMap<String, String>>,
 }
 
 /// A descriptor.
@@ -77,6 +88,35 @@ impl Document {
 
     pub(super) fn manifests(&self) -> &[Entry] {
         self.manifests.as_deref().unwrap_or_default()
+    }
+
+    /// The platform that this index names for a manifest, or for the image that it attests.
+    pub(super) fn platform_of(&self, digest: &str) -> Option<String> {
+        let entry = |digest: &str| {
+            self.manifests()
+                .iter()
+                .find(|it| it.digest.as_str() == digest)
+        };
+        entry(entry(digest)?.attested().unwrap_or(digest))?.platform()
+    }
+
+    /// The predicate type of one of the layers, if that is an attestation.
+    pub(super) fn predicate_type<'a>(&'a self, layer: &'a Entry) -> Option<&'a str> {
+        let mut sources = [&layer.annotations, &self.annotations]
+            .into_iter()
+            .flatten();
+        let found = sources.find_map(|all| PREDICATE_TYPES.iter().find_map(|name| all.get(*name)));
+        found.map(String::as_str)
+    }
+
+    /// The first distinct predicate types of the layers.
+    pub(super) fn predicate_types(&self) -> Vec<String> {
+        let types = self
+            .layers()
+            .iter()
+            .filter_map(|it| self.predicate_type(it));
+        let types = BTreeSet::from_iter(types).into_iter();
+        types.take(PREDICATE_TYPES_MAX).map(short_name).collect()
     }
 }
 

@@ -5,7 +5,8 @@ use roadstead_proto::rpc::state::Manifest;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::document::Document;
+use super::Summary;
+use super::document::{BUNDLE_PREDICATE, Document};
 use super::text::short_name;
 use crate::supply_chain::vulnerabilities::is_report;
 
@@ -14,9 +15,15 @@ const IMAGE_CONFIGS: [&str; 2] = [
     "application/vnd.docker.container.image.v1+json",
 ];
 
+const DOCKER_MODEL: &str = "docker.ai.model.config";
+
 /// Parts of artifact types, layer types and predicate types. The first match wins.
-const MARKERS: [(&str, Kind); 13] = [
+const MARKERS: [(&str, Kind); 17] = [
     ("cncf.helm", Kind::Chart),
+    ("cncf.model.manifest", Kind::Model),
+    ("cncf.model.config", Kind::Model),
+    (DOCKER_MODEL, Kind::Model),
+    ("cyclonedx.org/vex", Kind::Attestation),
     ("cosign/sign/", Kind::Signature),
     ("cosign.simplesigning", Kind::Signature),
     ("cosign.artifact.sig", Kind::Signature),
@@ -31,12 +38,44 @@ const MARKERS: [(&str, Kind); 13] = [
     ("attestation", Kind::Attestation),
 ];
 
+/// Parts of predicate types other than those of SBOMs, with their labels.
+const PREDICATES: [(&str, &str); 5] = [
+    ("slsa.dev/provenance", "Provenance"),
+    ("slsa.dev/verification_summary", "Verification summary"),
+    ("attestation/vuln", "Vulnerability scan"),
+    ("openvex.dev", "VEX"),
+    ("cyclonedx.org/vex", "VEX"),
+];
+
+fn marked(text: &str) -> Option<Kind> {
+    MARKERS.iter().find(|it| text.contains(it.0)).map(|it| it.1)
+}
+
+pub(crate) fn is_sbom(predicate_type: &str) -> bool {
+    marked(predicate_type) == Some(Kind::Sbom)
+}
+
+/// Names what an attestation of a well-known type states.
+pub(crate) fn predicate_label(predicate_type: &str) -> Option<&'static str> {
+    let known = PREDICATES.iter().find(|it| predicate_type.contains(it.0));
+    let sbom = is_sbom(predicate_type).then(|| Kind::Sbom.label());
+    known.map(|it| it.1).or(sbom)
+}
+
+impl Summary {
+    /// Tells Docker's format of models from ModelPack.
+    pub(crate) fn is_docker_model(&self) -> bool {
+        self.artifact_type.contains(DOCKER_MODEL)
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Kind {
     Image,
     Index,
     Chart,
+    Model,
     Signature,
     Sbom,
     Attestation,
@@ -47,9 +86,8 @@ pub(crate) enum Kind {
 impl Kind {
     /// The kind, and the type that identifies it.
     pub(super) fn of(row: &Manifest, document: &Document) -> (Self, String) {
-        let marked = |text: &str| MARKERS.iter().find(|it| text.contains(it.0)).map(|it| it.1);
         let declared = row.artifact_type.as_str();
-        let predicate = row.annotations.get("dev.sigstore.bundle.predicateType");
+        let predicate = row.annotations.get(BUNDLE_PREDICATE);
         let (kind, name) = if let Some(predicate) = predicate {
             (
                 marked(predicate).unwrap_or(Self::Attestation),
@@ -80,6 +118,7 @@ impl Kind {
             Self::Image => "Image",
             Self::Index => "Image index",
             Self::Chart => "Helm chart",
+            Self::Model => "Model",
             Self::Signature => "Signature",
             Self::Sbom => "SBOM",
             Self::Attestation => "Attestation",

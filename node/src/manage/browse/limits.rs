@@ -46,6 +46,15 @@ pub(super) const VALUE_CHARS_MAX: usize = 2_000;
 /// Entries shown of each list in an artifact's details.
 pub(super) const ENTRIES_MAX: usize = 200;
 
+/// Indexes that are searched for the platform and the attestations of a manifest.
+pub(super) const PARENTS_MAX: usize = 16;
+
+/// Predicate types shown for one attestation.
+pub(super) const PREDICATE_TYPES_MAX: usize = 8;
+
+/// Images in an export of a search.
+pub(super) const EXPORT_MAX: usize = 100_000;
+
 /// Levels of attachments and of nested indexes that are followed.
 pub(super) const DEPTH_MAX: u8 = 3;
 

@@ -3,7 +3,7 @@
 //! It is computed from the verdicts on each request. Stored totals could not be limited to what a
 //! viewer may see. Memory grows with the distinct findings, the repositories and the images in use.
 
-mod csv;
+pub(super) mod csv;
 mod totals;
 
 use std::cmp::Reverse;

@@ -179,6 +179,11 @@ pub(crate) struct Listing {
 }
 
 impl Listing {
+    /// Returns the listing with pages of another size.
+    pub(super) fn with_limit(self, limit: usize) -> Self {
+        Self { limit, ..self }
+    }
+
     /// Returns the sorted value and the name of the row at the cursor.
     pub(crate) fn position(&self) -> Option<(u64, &str)> {
         self.cursor.as_ref().map(|it| (it.0, it.1.as_str()))

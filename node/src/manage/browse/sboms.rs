@@ -2,32 +2,45 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::scans;
-use roadstead_proto::{Digest, Reference, RepositoryName};
+use roadstead_proto::{Reference, RepositoryName};
 use serde::Serialize;
 use tokio::time::timeout;
 use utoipa::ToSchema;
 
-use super::attachments::Attachments;
-use super::document::Document;
-use super::limits::{ENTRIES_MAX, REPORTS_MAX, STORE_TIMEOUT};
-use super::{Browser, Error, Kind, Summary, authorize, present};
+use super::attachments::{Attachments, listed_attestations};
+use super::document::{Document, Entry};
+use super::kind::is_sbom;
+use super::limits::{ENTRIES_MAX, STORE_TIMEOUT};
+use super::text::short_name;
+use super::{Browser, Error, Kind, Summary, platforms, present};
 use crate::auth::Principal;
+use crate::base::error::RegistryError;
 use crate::supply_chain::vulnerabilities::{self, Packages};
 
 /// A software bill of materials that is attached to a manifest.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Sbom {
-    /// The digest of the SBOM's own manifest.
+    /// The digest of the SBOM's own manifest. An attestation can have several SBOMs.
     pub(crate) digest: String,
     /// The digest of its file, which the registry API serves as a blob.
     pub(crate) blob: String,
     pub(crate) artifact_type: String,
+    /// Set if the file is an attestation, whose predicate is the SBOM.
+    pub(crate) predicate_type: Option<String>,
     /// Set if it is about one image of the requested index.
     pub(crate) platform: Option<String>,
     /// Whether the built-in scanner wrote it. Anyone who can push can attach others.
     pub(crate) is_verified: bool,
+}
+
+impl Sbom {
+    /// Returns whether it is in this manifest and this blob. An empty `blob` matches any.
+    pub(crate) fn is(&self, digest: &str, blob: &str) -> bool {
+        self.digest == digest && (blob.is_empty() || self.blob == blob)
+    }
 }
 
 impl Browser {
@@ -41,49 +54,84 @@ impl Browser {
         self.read_manifest(principal, name, reference, find).await
     }
 
-    /// Returns the packages in an SBOM, or `None` if it is too large, unavailable or of an unknown
-    /// format.
-    pub(crate) async fn packages(
+    /// Returns the packages in one of [`Self::sboms`], or `None` if it is too large, unavailable or
+    /// of an unknown format.
+    pub(crate) async fn packages(&self, name: &RepositoryName, sbom: &Sbom) -> Option<Packages> {
+        let blob = sbom.blob.parse().ok()?;
+        let is_attested = sbom.predicate_type.is_some();
+        let loaded = vulnerabilities::load_sbom(&self.registry, name, &blob, is_attested);
+        timeout(STORE_TIMEOUT, loaded).await.ok()?
+    }
+
+    /// Returns the file in one of [`Self::sboms`], if that is an attestation that can be read.
+    pub(crate) async fn attested_file(
         &self,
-        principal: &Principal,
         name: &RepositoryName,
-        sbom: &Digest,
-    ) -> Result<Option<Packages>, Error> {
-        authorize(principal, name)?;
-        let loaded = vulnerabilities::load_sbom(&self.registry, name, sbom);
-        Ok(timeout(STORE_TIMEOUT, loaded).await.ok().flatten())
+        sbom: &Sbom,
+    ) -> Result<Option<Bytes>, RegistryError> {
+        if sbom.predicate_type.is_none() {
+            return Ok(None);
+        }
+        vulnerabilities::load_predicate(&self.registry, name, &sbom.blob.parse()?).await
     }
 }
 
 fn find(view: &dyn View, repository: &str, summary: Summary) -> Result<Vec<Sbom>, Fault> {
-    let document = Document::brief(view, repository, &summary.digest)?;
-    let children = document.manifests().iter().take(ENTRIES_MAX);
-    let children = children.map(|child| (child.digest.as_str(), child.platform()));
+    let root = summary.digest.as_str();
+    let index = Document::brief(view, repository, root)?;
+    let mut listed = BTreeSet::new();
+    for parent in platforms::indexes(view, repository, root)? {
+        let parent = Document::brief(view, repository, &parent)?;
+        listed.extend(listed_attestations(&parent, root));
+    }
+    let children = index.manifests().iter();
+    let children = children.filter(|child| child.attested().is_none());
+    let children = children.take(ENTRIES_MAX).map(|child| {
+        let digest = child.digest.as_str();
+        (
+            digest,
+            child.platform(),
+            listed_attestations(&index, digest),
+        )
+    });
+
     let (mut attachments, mut sboms) = (Attachments::new(view, repository), Vec::new());
-    for (subject, platform) in [(summary.digest.as_str(), None)]
-        .into_iter()
-        .chain(children)
-    {
+    for (subject, platform, listed) in [(root, None, listed)].into_iter().chain(children) {
         let row = scans::scan(view, repository, subject)?.unwrap_or_default();
         let verified = scans::verdicts(&row).filter_map(|it| present(it.sbom.clone()));
         let verified = BTreeSet::from_iter(verified);
-        let found = attachments.of(subject, 0, BTreeSet::new())?.into_iter();
-        let found = found.filter(|it| it.kind == Kind::Sbom).map(|it| it.digest);
-        let own = Some(subject.to_owned()).filter(|_| summary.kind == Kind::Sbom);
-        let others = found.chain(own).filter(|it| !verified.contains(it));
-        let digests = verified.iter().cloned().chain(others);
-        for digest in digests.take(REPORTS_MAX - sboms.len()) {
+        let own = (subject == root).then(|| (root.to_owned(), summary.kind));
+        let found = attachments.of(subject, 0, listed)?.into_iter();
+        let others = own.into_iter().chain(found.map(|it| (it.digest, it.kind)));
+        let others = others.filter(|(digest, kind)| {
+            matches!(kind, Kind::Sbom | Kind::Attestation) && !verified.contains(digest)
+        });
+        let first = verified.iter().map(|digest| (digest.clone(), Kind::Sbom));
+        for (digest, kind) in first.chain(others) {
             let document = Document::brief(view, repository, &digest)?;
-            if let [file] = document.layers() {
-                sboms.push(Sbom {
-                    blob: file.digest.to_string(),
-                    artifact_type: super::text::short_name(file.media_type()),
-                    platform: platform.clone(),
-                    is_verified: verified.contains(&digest),
-                    digest,
-                });
-            }
+            let files = files(&document, kind).into_iter();
+            let files = files.take(ENTRIES_MAX - sboms.len());
+            sboms.extend(files.map(|file| Sbom {
+                digest: digest.clone(),
+                blob: file.digest.to_string(),
+                artifact_type: short_name(file.media_type()),
+                predicate_type: document.predicate_type(file).map(short_name),
+                platform: platform.clone(),
+                is_verified: verified.contains(&digest),
+            }));
         }
     }
     Ok(sboms)
+}
+
+/// Returns the layers that are SBOMs or attest one.
+fn files(document: &Document, kind: Kind) -> Vec<&Entry> {
+    let is_plain = kind == Kind::Sbom && document.layers().len() == 1;
+    let has_sbom = |file: &&Entry| document.predicate_type(file).map_or(is_plain, is_sbom);
+    let mut files = Vec::from_iter(document.layers().iter().filter(has_sbom));
+    // Cosign appends each attestation, so the newest is the last.
+    if files.iter().all(|file| file.media_type().contains("dsse")) {
+        files.reverse();
+    }
+    files
 }

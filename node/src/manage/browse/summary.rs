@@ -11,7 +11,6 @@ use utoipa::ToSchema;
 use super::document::{self, Document, Entry};
 use super::limits::{ENTRIES_MAX, STORE_READS, STORE_TIMEOUT};
 use super::{Browser, Kind, Verdict, present};
-use crate::base::image::Platform;
 use crate::content::registry::omitted;
 use crate::supply_chain::gate::Decision;
 use crate::supply_chain::signatures::Status;
@@ -185,16 +184,5 @@ impl Browser {
         if let Some(config) = &summary.config {
             summary.platforms.extend(self.platform(name, config).await);
         }
-    }
-
-    async fn platform(&self, name: &RepositoryName, config: &Digest) -> Option<String> {
-        let key = (name.to_string(), config.to_string());
-        if let Some(cached) = self.platforms.lock().await.get(&key) {
-            return cached.clone();
-        }
-        let parsed = self.read_config::<Platform>(name, config).await.ok()?;
-        let platform = parsed.and_then(|platform| platform.name());
-        self.platforms.lock().await.put(key, platform.clone());
-        platform
     }
 }

@@ -2,9 +2,11 @@
 
 /// The largest report that is parsed.
 pub(crate) const REPORT_BYTES_MAX: u64 = 32 << 20;
+/// The largest SBOM that is parsed. Its download must fit the memory budget of responses.
+pub(super) const SBOM_BYTES_MAX: u64 = 64 << 20;
 /// The largest manifest of a report.
 pub(super) const MANIFEST_BYTES_MAX: u64 = 64 << 10;
-/// Reports that a node holds in memory at a time.
+/// Reports and SBOMs that a node holds in memory at a time.
 pub(super) const CONCURRENT_REPORTS_MAX: usize = 2;
 /// Findings that are listed. All are counted.
 pub(super) const FINDINGS_MAX: usize = 1000;

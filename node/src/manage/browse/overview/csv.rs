@@ -10,6 +10,12 @@ const HEADER: &str = "type,name,severity,images,images_in_use,images_fixable,\
 const MONTHS: &str =
     "january february march april may june july august september october november december";
 
+/// What separates cells and rows, apart from the comma.
+const SEPARATORS: [char; 4] = [';', '\t', '\r', '\n'];
+
+/// Spreadsheets in East Asian locales also accept the wide forms.
+const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
+
 impl Overview {
     pub(crate) fn to_csv(&self) -> String {
         let coverage = |it: &Coverage, in_use: u64| {
@@ -53,19 +59,31 @@ impl Overview {
 }
 
 /// Returns a field that a spreadsheet takes neither for a formula, nor for a number or a date.
-fn text(value: &str) -> String {
-    let is_formula = value.trim_start().starts_with(['=', '+', '-', '@']);
+pub(in crate::manage::browse) fn text(value: &str) -> String {
+    // A spreadsheet that splits at another separator than the comma ignores the quotation marks, so
+    // each part can begin a cell.
+    let mut field = String::from(if is_numeric(value) { "'" } else { "" });
+    for part in value.split_inclusive(SEPARATORS) {
+        let start = part.trim_start_matches(|it: char| it.is_whitespace() || it == '"');
+        if start.starts_with(FORMULA_STARTS) && field != "'" {
+            field.push('\'');
+        }
+        field.push_str(part);
+    }
+    if value.contains(SEPARATORS) || value.contains([',', '"']) {
+        return format!("\"{}\"", field.replace('"', "\"\""));
+    }
+    field
+}
+
+/// Returns whether a spreadsheet could take a text for a number, an amount, a time or a truth value.
+fn is_numeric(value: &str) -> bool {
     let lower = value.to_ascii_lowercase();
     let is_month = |word: &str| word.len() >= 3 && MONTHS.split(' ').any(|it| it.starts_with(word));
-    let mut words = lower.split(|it: char| it.is_ascii_digit() || "./-: ".contains(it));
-    let is_numeric = matches!(lower.as_str(), "true" | "false")
+    let mut words = lower.split(|it: char| it.is_ascii_digit() || "./-+:, %$€£()".contains(it));
+    matches!(lower.as_str(), "true" | "false")
         || lower.contains(|it: char| it.is_ascii_digit())
-            && words.all(|it| matches!(it, "" | "e") || is_month(it));
-    let mark = if is_formula || is_numeric { "'" } else { "" };
-    if value.contains([',', ';', '"', '\t', '\r', '\n']) {
-        return format!("\"{mark}{}\"", value.replace('"', "\"\""));
-    }
-    format!("{mark}{value}")
+            && words.all(|it| matches!(it, "" | "e" | "t" | "am" | "pm") || is_month(it))
 }
 
 #[cfg(test)]
@@ -85,7 +103,13 @@ mod tests {
             ("@SUM(A1)", "'@SUM(A1)"),
             (" =1+1", "' =1+1"),
             ("=A(\"b\",c)", "\"'=A(\"\"b\"\",c)\""),
-            ("a;=1", "\"a;=1\""),
+            ("a;=1", "\"a;'=1\""),
+            ("a\n\"@b", "\"a\n'\"\"@b\""),
+            ("＝1", "'＝1"),
+            ("-1", "'-1"),
+            ("1,000", "\"'1,000\""),
+            ("50%", "'50%"),
+            ("1:30 PM", "'1:30 PM"),
         ] {
             assert_eq!(text(value), field);
         }
