@@ -115,7 +115,11 @@ fn an_export_has_every_affected_image_with_its_platform() {
     settled(&registry, "007:1.10");
     for number in 0..COPIES {
         let repository = registry.repository(&format!("copy/{number:02}"));
-        put(&repository, "1.10", scenario::image(&repository, "vulnerable"));
+        put(
+            &repository,
+            "1.10",
+            scenario::image(&repository, "vulnerable"),
+        );
     }
     let report = lab.write("in-use", "007:1.10");
     cli(&registry, &format!("in-use report --source prod {report}")).expect_exit(0);
