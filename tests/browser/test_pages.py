@@ -32,6 +32,7 @@ PAGES = {
     "cluster": ("admin", "1 of 1 node responding", "In the trash", "Any moment from"),
     "storage": ("admin/storage", "of 16.00 MiB", "Largest projects"),
     "policy": ("admin/policy", "the tags 2.* are immutable", "quotas, signatures"),
+    "blocked": ("admin/blocked", "No blocked images"),
     "delivery": ("admin/delivery", "deployments"),
     "audit": ("admin/audit?limit=12", "Older entries"),
     "robots": ("admin/robots", "shop/**:pull,push"),

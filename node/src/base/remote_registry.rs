@@ -167,6 +167,8 @@ struct Memory {
     others_resume: Mutex<Instant>,
     /// When it last responded as only a registry does.
     recognized_at: Mutex<Option<Instant>>,
+    /// The scope of the last manifest that it served to a cache.
+    served_scope: Mutex<Option<String>>,
     /// A tag that resolved to each manifest, for registries that serve manifests by tag only.
     resolved_tags: Mutex<LruCache<(RepositoryName, Digest), Tag>>,
     /// The chunk size for the next attempt at each blob whose upload was interrupted.
@@ -233,6 +235,7 @@ impl Client {
                 manifests_resume: Mutex::new(Instant::now()),
                 others_resume: Mutex::new(Instant::now()),
                 recognized_at: Mutex::default(),
+                served_scope: Mutex::default(),
                 resolved_tags: Mutex::new(LruCache::sparse(RESOLVED_TAGS_MAX)),
                 chunk_sizes: Mutex::new(LruCache::sparse(INTERRUPTED_UPLOADS_MAX)),
                 has_sync: AtomicBool::new(false),

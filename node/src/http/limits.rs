@@ -201,9 +201,6 @@ pub(super) const AUDIT_WINDOWS_MAX: usize = 10;
 pub(super) const AUDIT_ENTRIES_PER_READ: usize = 500;
 pub(super) const AUDIT_READS_MAX: usize = 40;
 
-/// Entries that the UI lists for one action.
-pub(super) const AUDIT_STEPS_MAX: usize = 100;
-
 /// Maximum size of a request to the JSON API, in bytes.
 pub(super) const API_BODY_BYTES_MAX: usize = 1 << 20;
 

@@ -177,6 +177,9 @@ async fn dispatch(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
                 description::show(visit, &name).await
             }
             (name, None) => lists::tags(visit, &name).await,
+            (name, Some(Reference::Digest(digest))) if visit.query.text("tab") == "tags" => {
+                lists::image_tags(visit, &name, &digest).await
+            }
             (name, Some(reference)) => artifact::show(visit, &name, &reference).await,
         },
         _ => Err(WebError::NotFound),

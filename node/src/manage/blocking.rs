@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roadstead_cluster::metadata::{Fault, View, digests};
+use roadstead_cluster::metadata::view::ViewExt;
+use roadstead_cluster::metadata::{Fault, View, digests, keys};
 use roadstead_cluster::{Metadata, in_use};
-use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::admin::{BlockImageResponse, BlockedUse, UnblockImageResponse};
 use roadstead_proto::rpc::policy::Policy;
+use roadstead_proto::{Digest, RepositoryName};
 
 use crate::base::error::{OperationError, RegistryError};
 use crate::base::remote_registry::Document;
@@ -17,6 +18,9 @@ use crate::maintenance::repository_policy::{Policies, blocks};
 
 /// The characters of a reason, which leaves room for the name of the image.
 const REASON_CHARS_MAX: usize = 200;
+
+/// The repositories in which a blocked image is looked up.
+const HOLDERS_MAX: usize = 20;
 
 #[derive(Debug)]
 pub(crate) struct Blocker {
@@ -101,7 +105,13 @@ impl Blocker {
     ) -> Result<UnblockImageResponse, OperationError> {
         let _turn = self.policies.turn.lock().await;
         let mut policy = self.policies.current().await?.policy.unwrap_or_default();
-        let (name, digest) = self.resolve(image, &policy).await?;
+        let (names, digest) = if image.parse::<Digest>().is_ok() {
+            let names = self.metadata.read(|view| holders(view, image)).await?;
+            (names, image.to_owned())
+        } else {
+            let (name, digest) = self.resolve(image, &policy).await?;
+            (vec![name], digest)
+        };
         let removed = Vec::from_iter(
             blocks::take(&mut policy, &digest)
                 .into_iter()
@@ -109,7 +119,7 @@ impl Blocker {
         );
         if removed.is_empty() {
             return Err(OperationError::NotFound(format!(
-                "`roadstead image block` has not blocked {name}@{digest}; unblock a platform with its \
+                "`roadstead image block` has not blocked {digest}; unblock a platform with its \
                  index, and remove other entries from the policy that has them"
             )));
         }
@@ -121,11 +131,12 @@ impl Blocker {
             .iter()
             .flat_map(|it| removed.iter().map(move |digest| (it, digest)))
         {
-            if registry
-                .pull_rules()
-                .is_blocked(&name, &digest.parse().map_err(RegistryError::from)?)?
-            {
-                still_blocked.push(digest.clone());
+            let parsed = digest.parse().map_err(RegistryError::from)?;
+            for name in &names {
+                if registry.pull_rules().is_blocked(name, &parsed)? {
+                    still_blocked.push(digest.clone());
+                    break;
+                }
             }
         }
         Ok(UnblockImageResponse {
@@ -133,6 +144,13 @@ impl Blocker {
             still_blocked,
         })
     }
+}
+
+/// Returns the first repositories that have a manifest.
+pub(crate) fn holders(view: &dyn View, digest: &str) -> Result<Vec<RepositoryName>, Fault> {
+    let found = view.keys(&keys::holders_of_manifest(digest), &[], HOLDERS_MAX)?;
+    let names = found.iter().map(|key| keys::last_part(key).parse());
+    Ok(names.flatten().collect())
 }
 
 /// Finds the platforms of an image, also in the trash, and the workloads that run any of them.

@@ -20,11 +20,12 @@ rules:
 pub(super) const TRIVY: &str = "application/vnd.aquasec.trivy.report+json";
 pub(super) const TRIVY_REPORT: &[u8] =
     include_bytes!("../../../node/src/supply_chain/vulnerabilities/samples/trivy.json");
-pub(super) const ADMIN_PAGES: [&str; 10] = [
+pub(super) const ADMIN_PAGES: [&str; 11] = [
     "/ui/admin",
     "/ui/admin/storage",
     "/ui/admin/storage/free",
     "/ui/admin/policy",
+    "/ui/admin/blocked",
     "/ui/admin/caches",
     "/ui/admin/replication",
     "/ui/admin/access",

@@ -115,13 +115,10 @@ fn long_lists_are_complete_in_the_api_and_the_cli() {
         table.contains("v0001") && table.contains("showing 2 of 1100 results"),
         "{table}"
     );
-    client
-        .get("/api/v1/tags?repository=app&sort=size")
-        .expect(400);
-    assert_eq!(
-        api(&client, "tags?repository=app&sort=size&q=v0")["total"],
-        1_000
-    );
+    for sort in ["size", "pulled"] {
+        let sorted = api(&client, &format!("tags?repository=app&sort={sort}"));
+        assert_eq!(sorted["total"], 1_100);
+    }
     assert!(page(&client, "/ui/r/app").contains(">+1,089<"));
     run_cli(&registry, &["tag", "list", "missing"]).expect_failure(5, &["missing"]);
     run_cli(&registry, &["search", " "]).expect_failure(2, &["name, tag or digest"]);

@@ -157,12 +157,17 @@ impl Client {
             return;
         };
         // A rate limit may spare `HEAD`, and blobs may come from another host.
-        let demand = match (call.method.as_str(), call.url.path().rsplit('/').nth(1)) {
+        let kind = call.url.path().rsplit('/').nth(1);
+        let demand = match (call.method.as_str(), kind) {
             ("GET", Some("blobs")) => 2,
             ("GET", Some("manifests")) => 1,
             _ => 0,
         };
+        let is_manifest = kind == Some("manifests");
         let Some(error) = error else {
+            if is_manifest {
+                *lock(&self.memory.served_scope) = Some(call.scope.clone());
+            }
             *lock(&self.memory.recognized_at) = Some(Instant::now());
             return dependency.succeeded(demand);
         };
@@ -172,9 +177,16 @@ impl Client {
             Error::Throttled(pause) if *pause > PAUSE_AWAITED => {
                 return dependency.refused(demand, error);
             }
+            Error::Login(_) => return dependency.refused(demand, error),
             Error::Invalid(_) => demand == 2,
             _ if error.has_status(&[401, 404]) && Box::pin(self.is_gateway(error)).await => true,
             _ if error.is_not_found() => return dependency.succeeded(0),
+            // Docker Hub also sends 401 for a mistyped name. It is a failure only if the registry has
+            // served nothing, or has served this repository last.
+            _ if is_manifest && error.has_status(&[401]) => {
+                let served = lock(&self.memory.served_scope);
+                served.as_ref().is_none_or(|scope| *scope == call.scope)
+            }
             // A registry forbids a repository, and a firewall every path.
             _ if error.is_forbidden() => {
                 matches!(Box::pin(self.ping(None)).await, Ok(ping) if ping.status() == 403)

@@ -15,7 +15,7 @@ use askama::Template;
 use roadstead_proto::rpc::sites::SiteStatus;
 
 use super::feedback::Feedback;
-use super::{Layout, Visit, WebError, access, audit};
+use super::{Layout, Visit, WebError, access, audit, block};
 use crate::http::web::console::Console;
 
 #[derive(Template)]
@@ -49,6 +49,7 @@ pub(super) async fn serve(visit: &Visit<'_>, path: &str) -> Result<HttpResponse,
         (["storage"], _) => Box::pin(storage::serve(visit, &console)).await,
         (["storage", "free"], _) => Box::pin(storage::free(visit, &console)).await,
         (["policy"], _) => Box::pin(policy::serve(visit, &console)).await,
+        (["blocked"], false) => Box::pin(block::list(visit, &console)).await,
         (["caches"], _) => Box::pin(caches::serve(visit, &console)).await,
         (["replication"], _) => Box::pin(replication::serve(visit, &console)).await,
         (["sites"], false) => Feedback::none(visit).render(&SitesPage {

@@ -11,7 +11,7 @@ use super::exception::Status;
 use super::format::{DigestText, Number};
 use super::{Layout, Visit, WebError, delete, render};
 use crate::base::error::RegistryError;
-use crate::config::{Action, Role};
+use crate::config::Role;
 use crate::manage::browse::{
     Artifact, Batch, ChartFile, ChartText, Child, Kind, Layer, Pair, Sbom, Scan, TagChange,
 };
@@ -43,7 +43,8 @@ struct ArtifactPage<'a> {
     may_roll_back: bool,
     /// `None` if the visitor may not block images.
     is_blocked: Option<bool>,
-    may_delete: bool,
+    may_delete_tag: bool,
+    may_delete_image: bool,
 }
 
 pub(super) async fn show(
@@ -74,8 +75,13 @@ pub(super) async fn show(
         is_blocked: None,
         may_copy: super::copy::is_offered(visit),
         may_roll_back: super::rollback::is_offered(visit, name),
-        may_delete: delete::authorize(visit, Action::Delete, name).is_ok(),
+        may_delete_tag: false,
+        may_delete_image: false,
     };
+    if page.tab == "overview" {
+        (page.may_delete_tag, page.may_delete_image) =
+            delete::offers(visit, name, &page.artifact.summary).await?;
+    }
     page.is_blocked = super::block::state(visit, &page.artifact.summary.digest)?;
     page.users = browser
         .users(principal, name, &page.artifact.summary.digest)

@@ -1,12 +1,14 @@
 //! The audit log of the registry or of a project, and the form that filters it.
 
+use std::collections::BTreeSet;
+
 use roadstead_proto::rpc::events::AuditEntry;
 
 use super::feedback::Feedback;
 use super::{Visit, WebError};
 use crate::base::format::parse_time;
 use crate::content::audit::{self, Row, Rows, Search, Sentence};
-use crate::http::limits::{AUDIT_ENTRIES_PER_READ, AUDIT_READS_MAX, AUDIT_STEPS_MAX};
+use crate::http::limits::{AUDIT_ENTRIES_PER_READ, AUDIT_READS_MAX};
 use crate::http::web;
 use crate::manage::browse::present;
 
@@ -26,8 +28,8 @@ pub(super) struct Line {
     pub(super) entry: AuditEntry,
     /// The kind of event, which is `admin` for every call.
     pub(super) kind: String,
-    /// The repository whose content changed, if any.
-    pub(super) repository: Option<String>,
+    /// The repositories whose content changed.
+    pub(super) repositories: BTreeSet<String>,
     /// The single changes of content, if there are several.
     pub(super) steps: Vec<String>,
 }
@@ -36,18 +38,16 @@ impl Line {
     fn of(row: Row) -> Self {
         let is_call = |entry: &AuditEntry| entry.action.starts_with("admin.");
         let changes = Vec::from_iter(row.entries().rev().filter(|entry| !is_call(entry)));
-        let listed = changes.iter().take(AUDIT_STEPS_MAX);
-        let mut steps = Vec::from_iter(listed.map(|entry| Sentence::of_entry(entry).text));
-        match changes.len() {
-            1 => steps.clear(),
-            count if count > steps.len() => steps.push(format!("and {} more", count - steps.len())),
-            _ => {}
-        }
+        let listed = changes.iter().filter(|_| changes.len() > 1);
+        let steps = Vec::from_iter(listed.map(|entry| Sentence::of_entry(entry).text));
+        let names = changes
+            .iter()
+            .filter_map(|it| present(it.repository.clone()));
         let last = changes.last();
         Self {
             sentence: Sentence::of(&row),
             kind: last.map_or("admin", |it| it.action.as_str()).to_owned(),
-            repository: last.and_then(|entry| present(entry.repository.clone())),
+            repositories: names.collect(),
             steps,
             entry: row.newest,
         }

@@ -1,14 +1,17 @@
-//! Blocks and unblocks an image.
+//! Blocks and unblocks an image, and lists those that are blocked.
 
 use actix_web::HttpResponse;
 use askama::Template;
 use roadstead_cluster::policy;
 use roadstead_proto::rpc::admin::BlockImageRequest;
+use roadstead_proto::{Digest, Reference, RepositoryName};
 
 use super::confirm::Question;
 use super::feedback::Feedback;
 use super::format::DigestText;
 use super::{Layout, Visit, WebError};
+use crate::config::Action;
+use crate::content::gate_rules::metrics::Outcome;
 use crate::content::image_deletion::{Target, Version};
 use crate::http::web::console::Console;
 use crate::maintenance::repository_policy::blocks;
@@ -23,10 +26,62 @@ struct BlockPage<'a> {
     effect: roadstead_proto::rpc::admin::BlockImageResponse,
 }
 
+#[derive(Template)]
+#[template(path = "admin/blocked.html")]
+struct ListPage<'a> {
+    layout: Layout,
+    feedback: &'a Feedback<'a>,
+    images: Vec<Blocked>,
+    may_unblock: bool,
+}
+
+struct Blocked {
+    digest: String,
+    reason: String,
+    repositories: Vec<RepositoryName>,
+}
+
+fn may_change(visit: &Visit<'_>) -> Result<bool, WebError> {
+    let is_writable = visit.shared.registry.policy().check_write().is_ok();
+    Ok(is_writable && visit.editor().is_ok() && visit.principal()?.is_admin())
+}
+
+/// Returns the repositories that have an image, among those that the visitor may see.
+fn holders(visit: &Visit<'_>, digest: &str) -> Result<Vec<RepositoryName>, WebError> {
+    let (metadata, principal) = (&visit.web.metadata, visit.principal()?);
+    let mut names = metadata.read_local(|view| blocking::holders(view, digest))?;
+    names.retain(|name| principal.may(Action::Pull, name.as_str()));
+    Ok(names)
+}
+
+pub(super) async fn list(
+    visit: &Visit<'_>,
+    console: &Console<'_>,
+) -> Result<HttpResponse, WebError> {
+    let (policy, _) = console.policy().await?;
+    let mut images = Vec::new();
+    for entry in policy.blocklist.into_iter().rev() {
+        // The entries of its platforms have the mark of the image, and not their own.
+        if let Some(reason) = entry.reason.strip_suffix(&blocks::mark(&entry.digest)) {
+            images.push(Blocked {
+                reason: reason.to_owned(),
+                repositories: holders(visit, &entry.digest)?,
+                digest: entry.digest,
+            });
+        }
+    }
+    let feedback = Feedback::none(visit);
+    feedback.render(&ListPage {
+        layout: visit.layout("Blocked images"),
+        feedback: &feedback,
+        images,
+        may_unblock: may_change(visit)?,
+    })
+}
+
 /// Returns whether `image block` has blocked the image, if the visitor may change that.
 pub(super) fn state(visit: &Visit<'_>, digest: &str) -> Result<Option<bool>, WebError> {
-    let is_writable = visit.shared.registry.policy().check_write().is_ok();
-    if !is_writable || visit.editor().is_err() || !visit.principal()?.is_admin() {
+    if !may_change(visit)? {
         return Ok(None);
     }
     let stored = visit
@@ -77,18 +132,47 @@ pub(super) async fn block(visit: &Visit<'_>, image: &str) -> Result<HttpResponse
     })
 }
 
+/// Returns why pulls of an image would still fail without its block.
+async fn other_refusals(visit: &Visit<'_>, digest: &Digest) -> Result<Vec<String>, WebError> {
+    let (reference, digest) = (Reference::Digest(digest.clone()), digest.as_str());
+    let (gate, mark, mut refusals) = (&visit.shared.gate, blocks::mark(digest), Vec::new());
+    for name in holders(visit, digest)? {
+        let decision = Box::pin(gate.decision(&name, &reference, digest)).await?;
+        let other = decision.violations.into_iter().find(|breach| {
+            matches!(breach.result, Outcome::Denied | Outcome::Waiting)
+                && !breach.reason.contains(&mark)
+        });
+        refusals.extend(other.map(|breach| {
+            format!(
+                "pulls from {name} will still fail, because the image {}",
+                breach.reason
+            )
+        }));
+    }
+    Ok(refusals)
+}
+
+/// `image` is `NAME@DIGEST` on the page of an image, and only the digest in the list.
 pub(super) async fn unblock(visit: &Visit<'_>, image: &str) -> Result<HttpResponse, WebError> {
-    let (console, ..) = open(visit, image)?;
+    let console = Console::open(visit.shared, visit.web, visit.principal()?)?;
+    let (digest, back) = match image.contains('@') {
+        true => (open(visit, image)?.2, format!("r/{image}")),
+        false => (image.to_owned(), "admin/blocked".to_owned()),
+    };
+    let (Ok(digest), true) = (digest.parse::<Digest>(), visit.principal()?.is_admin()) else {
+        return Err(WebError::NotFound);
+    };
     let question = Question {
         action: "Unblock image",
         subject: image,
-        consequence: "Clients can pull this image and its platforms again, from every repository.",
-        back: &format!("r/{image}"),
+        consequence: "This removes the block of this image and its platforms, in every repository. The other rules of the pull gate still apply.",
+        warnings: other_refusals(visit, &digest).await?,
+        back: &back,
         ..Question::default()
     };
     if !question.is_confirmed(visit) {
         return question.ask(visit);
     }
     console.unblock(image.to_owned()).await?;
-    Ok(visit.redirect(question.back))
+    Ok(visit.redirect(&format!("{back}?saved=true")))
 }

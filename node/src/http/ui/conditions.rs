@@ -1,8 +1,9 @@
-//! The page on which a condition is fixed.
+//! Groups conditions for the overview, and finds the page on which each is fixed.
 
 use super::Layout;
 use crate::base::conditions::catalog as kinds;
 use crate::http::web::console::Condition;
+use crate::manage::browse::short_digest;
 
 /// The label of a link, and its path relative to the UI's root.
 pub(super) struct Link {
@@ -10,7 +11,54 @@ pub(super) struct Link {
     pub(super) path: String,
 }
 
+/// The conditions of one kind and severity.
+pub(super) struct Group<'a> {
+    pub(super) title: &'a str,
+    pub(super) first: &'a Condition,
+    pub(super) all: Vec<&'a Condition>,
+}
+
+impl<'a> Group<'a> {
+    /// Keeps the order in which the kinds first appear.
+    pub(super) fn all_of(conditions: &'a [Condition]) -> Vec<Self> {
+        let mut groups = Vec::<Self>::new();
+        for condition in conditions {
+            let Condition { name, severity, .. } = condition;
+            let is_same = |it: &&mut Self| it.first.name == *name && it.first.severity == *severity;
+            if let Some(group) = groups.iter_mut().find(is_same) {
+                group.all.push(condition);
+                continue;
+            }
+            // A node of a later release can report a kind that is unknown here.
+            let kind = kinds::KINDS.iter().find(|kind| kind.name == name);
+            groups.push(Self {
+                title: kind.map_or(name.as_str(), |kind| kind.title),
+                first: condition,
+                all: vec![condition],
+            });
+        }
+        groups
+    }
+
+    pub(super) fn has_one_remedy(&self) -> bool {
+        self.all.iter().all(|it| it.remedy == self.first.remedy)
+    }
+}
+
 impl Condition {
+    /// Returns the cause with the first twelve digits of each digest.
+    pub(super) fn short_cause(&self) -> String {
+        let is_hex = |it: char| it.is_ascii_hexdigit();
+        let parts = self.cause.split_inclusive(':').map(|part| {
+            let rest = part.trim_start_matches(is_hex);
+            match part.len() - rest.len() {
+                64 | 128 => [short_digest(&part[..64]), rest].concat(),
+                _ => part.to_owned(),
+            }
+        });
+        parts.collect()
+    }
+
     pub(super) fn is_error(&self) -> bool {
         self.severity == "error"
     }

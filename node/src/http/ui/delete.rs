@@ -15,7 +15,7 @@ use crate::content::image_deletion::Version;
 use crate::content::in_use::visible;
 use crate::content::registry::repositories::Deletion;
 use crate::maintenance::space::Return;
-use crate::manage::browse::present;
+use crate::manage::browse::{Summary, present};
 
 pub(super) fn authorize(
     visit: &Visit<'_>,
@@ -23,6 +23,21 @@ pub(super) fn authorize(
     name: &RepositoryName,
 ) -> Result<(), WebError> {
     visit.editor()?.check_delete(action, name)
+}
+
+/// Returns whether the visitor can delete the tag, and whether the visitor can delete the image.
+pub(super) async fn offers(
+    visit: &Visit<'_>,
+    name: &RepositoryName,
+    summary: &Summary,
+) -> Result<(bool, bool), WebError> {
+    if authorize(visit, Action::Delete, name).is_err() {
+        return Ok((false, false));
+    }
+    let browser = &visit.web.browser;
+    let tag = (summary.tag.as_ref()).map(|tag| browser.is_tag_deletable(name, tag));
+    let images = browser.deletable_images(visit.principal()?, name, [summary]);
+    Ok((tag.transpose()? == Some(true), !images.await?.is_empty()))
 }
 
 pub(super) async fn tag(
@@ -79,10 +94,8 @@ pub(super) async fn images<'d>(
     let space = Return::of_images(&metadata.settings().await?, plan.is_in_use());
     let (mut details, mut warnings) = (Vec::new(), Vec::new());
     for image in &plan.images {
-        let (deletion, mut tags) = (&image.deletion, image.tags());
-        if deletion.tags.len() > tags.len() {
-            tags.push(format!("{} more", deletion.tags.len() - tags.len()));
-        }
+        let deletion = &image.deletion;
+        let tags = Vec::from_iter(deletion.tags.iter().map(|it| it.tag.as_str()));
         let label = format!(
             "{} ({})",
             deletion.digest.short(),

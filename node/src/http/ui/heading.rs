@@ -40,7 +40,8 @@ impl Heading {
             project,
             has_description: !text.is_empty() || description::may_edit(visit, name),
             may_delete_tags: delete::authorize(visit, Action::Delete, name).is_ok(),
-            may_delete_repository: delete::authorize(visit, Action::Admin, name).is_ok(),
+            may_delete_repository: delete::authorize(visit, Action::Admin, name).is_ok()
+                && visit.web.browser.is_repository_deletable(name).await?,
         })
     }
 }

@@ -2,6 +2,7 @@
 
 use roadstead_cluster::resources::KINDS;
 use roadstead_cluster::scans;
+use roadstead_proto::selector::Version;
 use url::form_urlencoded::Serializer;
 use url::{Position, Url};
 
@@ -14,7 +15,7 @@ use crate::http::web::console::Condition;
 use crate::manage::browse::{Kind, Listing, Summary};
 
 /// The parameters that links to the same page keep. A cursor is never kept.
-const KEPT: [&str; 18] = [
+const KEPT: [&str; 22] = [
     "q",
     "sort",
     "order",
@@ -33,6 +34,10 @@ const KEPT: [&str; 18] = [
     "until",
     "layers",
     "scanner",
+    "rule",
+    "index",
+    "preset",
+    "remove",
 ];
 
 pub(super) struct Layout {
@@ -164,12 +169,9 @@ impl Layout {
     pub(super) fn pull_command(&self, repository: &str, summary: &Summary) -> String {
         let name = format!("{}/{repository}", self.host);
         let reference = match &summary.tag {
-            // Helm stores the `+` of a version as `_`.
-            Some(tag) if summary.kind == Kind::Chart => {
-                format!(" --version {}", tag.replace('_', "+"))
-            }
-            Some(tag) => format!(":{tag}"),
-            None => format!("@{}", summary.digest),
+            Some(tag) if summary.kind != Kind::Chart => format!(":{tag}"),
+            Some(tag) if is_chart_version(tag) => format!(" --version {}", tag.replace('_', "+")),
+            _ => format!("@{}", summary.digest),
         };
         let option = if self.is_local_http {
             " --plain-http"
@@ -182,6 +184,16 @@ impl Layout {
             _ => format!("oras pull {name}{reference}{option}"),
         }
     }
+}
+
+/// Helm pulls by tag only if that is a version, in which `_` stands for the `+` before a build.
+fn is_chart_version(tag: &str) -> bool {
+    let (release, build) = tag.split_once('_').unwrap_or((tag, ""));
+    let numbers = release.split('-').next().unwrap_or_default();
+    let mut parts = numbers.trim_start_matches('v').split('.');
+    Version::parse(numbers).is_some()
+        && parts.all(|number| number == "0" || !number.starts_with('0'))
+        && !build.contains('_')
 }
 
 impl Listing {

@@ -1,19 +1,19 @@
 //! The repository list, the tag list and search results.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use actix_web::HttpResponse;
 use askama::Template;
 use roadstead_cluster::metadata::keys;
 use roadstead_cluster::metadata::view::ViewExt;
-use roadstead_proto::RepositoryName;
+use roadstead_proto::{Digest, RepositoryName};
 use url::form_urlencoded::byte_serialize;
 
 use super::format::{DigestText, Number};
 use super::heading::Heading;
 use super::undo::{Deleted, deleted};
 use super::{Layout, Visit, WebError, render};
-use crate::manage::browse::limits::COMPUTED_SORT_MAX;
+use crate::manage::browse::limits::PAGE_MAX;
 use crate::manage::browse::{Hit, Image, Images, Listing, Page, Repository, Sort};
 
 #[derive(Template)]
@@ -78,7 +78,8 @@ struct Tags {
     deleted: Option<Deleted>,
     which: Images,
     has_attachment_tags: bool,
-    has_all_sorts: bool,
+    /// The digests of the images that the visitor can delete.
+    deletable: BTreeSet<String>,
 }
 
 pub(super) async fn tags(
@@ -97,18 +98,50 @@ pub(super) async fn tags(
         .images(principal, name, listing.clone(), which)
         .await?;
     let tab = if untagged { "untagged" } else { "tagged" };
+    let heading = Heading::load(visit, name, tab).await?;
+    let mut deletable = BTreeSet::new();
+    if heading.may_delete_tags {
+        let images = page.items.iter().map(|image| &image.summary);
+        deletable = browser.deletable_images(principal, name, images).await?;
+    }
     render(&Tags {
         layout: visit.layout(name.as_str()),
-        heading: Heading::load(visit, name, tab).await?,
+        heading,
         deleted: Box::pin(deleted(visit)).await?,
         which,
         has_attachment_tags: visit
             .web
             .metadata
             .read_local(|view| view.any(&keys::tags_beginning(name.as_str(), "sha256-")))?,
-        has_all_sorts: page.total <= COMPUTED_SORT_MAX,
+        deletable,
         listing,
         page,
+    })
+}
+
+#[derive(Template)]
+#[template(path = "image_tags.html")]
+struct ImageTags<'a> {
+    layout: Layout,
+    name: &'a str,
+    digest: &'a str,
+    page: Page<String>,
+}
+
+pub(super) async fn image_tags(
+    visit: &Visit<'_>,
+    name: &RepositoryName,
+    digest: &Digest,
+) -> Result<HttpResponse, WebError> {
+    let (browser, principal) = (&visit.web.browser, visit.principal()?);
+    let mut paging = visit.query.paging();
+    paging.limit = paging.limit.or(Some(PAGE_MAX));
+    let listing = paging.listing(Sort::TAGS_OF_IMAGE)?;
+    render(&ImageTags {
+        layout: visit.layout(&format!("Tags of {name}@{}", digest.as_str().short())),
+        page: browser.tags_of(principal, name, digest, listing).await?,
+        name: name.as_str(),
+        digest: digest.as_str(),
     })
 }
 

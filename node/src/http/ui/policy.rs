@@ -213,7 +213,8 @@ impl<T: Target> Session<'_, T> {
     async fn preview(&self) -> Result<Effects, WebError> {
         let (policy, warnings) = self.wanted().await?;
         let (resources, principal) = (&self.visit.web.resources, self.visit.principal()?);
-        let effects = resources.preview_policy(principal, self.target.project(), &policy);
+        let (project, cursor) = (self.target.project(), self.visit.query.text("cursor"));
+        let effects = resources.preview_policy(principal, project, &policy, cursor);
         let mut effects = Box::pin(effects).await?;
         effects.warnings.extend(warnings);
         Ok(effects)

@@ -7,6 +7,7 @@ mod webhooks;
 
 use actix_web::HttpResponse;
 use askama::Template;
+use roadstead_cluster::resources::has_repositories;
 use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{Kind, Project};
 
@@ -81,6 +82,7 @@ struct SettingsPage<'a> {
     visibility: &'a str,
     quota: String,
     may_set_quota: bool,
+    may_delete: bool,
 }
 
 pub(super) async fn serve(visit: &Visit<'_>, name: &str) -> Result<HttpResponse, WebError> {
@@ -226,6 +228,8 @@ async fn settings(frame: &Frame<'_>) -> Result<HttpResponse, WebError> {
     feedback.forget_if_stale();
     // The values and the version must come from one read.
     let (project, version) = frame.load().await?;
+    let metadata = &visit.web.metadata;
+    let is_in_use = metadata.read_local(|view| has_repositories(view, &frame.project.name))?;
     feedback.render(&SettingsPage {
         layout: frame.layout(),
         frame,
@@ -235,6 +239,7 @@ async fn settings(frame: &Frame<'_>) -> Result<HttpResponse, WebError> {
         visibility: visibility_name(project.visibility()),
         quota: project.quota.map(show_size).unwrap_or_default(),
         may_set_quota: frame.allows(Operation::SetQuota),
+        may_delete: visit.principal()?.is_admin() || !project.is_delegated && !is_in_use,
     })
 }
 

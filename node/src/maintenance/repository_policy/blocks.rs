@@ -19,12 +19,17 @@ fn owner(entry: &BlockRule) -> Option<&str> {
     (digits.len() == DIGITS).then_some(digits)
 }
 
+/// Returns the end of the reason in the entries for an image.
+pub(crate) fn mark(image: &str) -> String {
+    format!("{MARK}{})", digits(image))
+}
+
 /// Returns the entries for an image. `digests` are the image, and then its platforms.
 pub(crate) fn entries(digests: &[String], reason: &str) -> Vec<BlockRule> {
-    let image = digests.first().map_or("", |it| digits(it));
+    let image = digests.first().map_or("", String::as_str);
     Vec::from_iter(digests.iter().map(|digest| BlockRule {
         digest: digest.clone(),
-        reason: format!("{reason}{MARK}{image})"),
+        reason: format!("{reason}{}", mark(image)),
         ..BlockRule::default()
     }))
 }

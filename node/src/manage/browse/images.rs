@@ -1,20 +1,18 @@
 //! The images of a repository: each digest once, with its tags.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
-use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, Table, View, keys};
 use roadstead_cluster::{activity, image, in_use, policy, read};
 use roadstead_proto::RepositoryName;
 use roadstead_proto::digest_tag::cosign_subject;
 use roadstead_proto::rpc::state::{InUseImage, Manifest, Tag};
 
-use super::limits::{COMPUTED_SORT_MAX, IMAGE_TAGS_MAX};
+use super::limits::IMAGE_TAGS_MAX;
+use super::sorting::Values;
 use super::summary::pushed_at;
 use super::text::{compare_versions, contains};
-use super::{
-    Browser, Error, Listing, Page, Selection, Sort, Summary, authorize, decode, document, walk,
-};
+use super::{Browser, Error, Listing, Page, Selection, Sort, Summary, authorize, decode, walk};
 use crate::auth::Principal;
 use crate::config::Action;
 
@@ -32,7 +30,7 @@ pub(crate) struct Images {
 pub(crate) struct Image {
     /// Describes the image by its first matching tag in the listing's order, if it has one.
     pub(crate) summary: Summary,
-    /// The first few of its other tags.
+    /// A few of its other tags. Those that match the filter come first.
     pub(crate) other_tags: Vec<String>,
     pub(crate) tag_count: u64,
     /// Decides which tags are immutable. The summary only tells whether any is.
@@ -58,11 +56,7 @@ impl Browser {
     ) -> Result<Page<Image>, Error> {
         let repository = self.repository(principal, name).await?.name;
         let page = self.read(move |view| select(view, &repository, &listing, which));
-        let mut page = page.await?.ok_or_else(|| {
-            Error::Invalid(format!(
-                "at most {COMPUTED_SORT_MAX} images can be sorted by size or last pull; filter them first"
-            ))
-        })?;
+        let mut page = page.await??;
         self.complete(name, page.items.iter_mut().map(|it| &mut it.summary))
             .await;
         Ok(page)
@@ -126,15 +120,14 @@ impl Browser {
     }
 }
 
-/// Returns `None` if too many images match for the requested order.
 fn select(
     view: &dyn View,
     repository: &str,
     listing: &Listing,
     which: Images,
-) -> Result<Option<Page<Image>>, Fault> {
+) -> Result<Result<Page<Image>, Error>, Fault> {
     // The sort value and name of each digest's first row. An untagged image is named by its digest.
-    let mut first = HashMap::<String, (u64, String)>::new();
+    let mut first = BTreeMap::<String, (u64, String)>::new();
     let time = |unix_ms| {
         if listing.sort == Sort::Pushed {
             unix_ms
@@ -187,24 +180,24 @@ fn select(
             },
         )?;
     }
-    if matches!(listing.sort, Sort::Size | Sort::Pulled) && first.len() as u64 > COMPUTED_SORT_MAX {
-        return Ok(None);
-    }
     let mut selection = Selection::new(listing);
-    for (digest, (value, name)) in first {
-        let value = match listing.sort {
-            Sort::Size => document::size(view, repository, &digest)?.unwrap_or(0),
-            Sort::Pulled => activity::of(view, repository, &digest)?.pulled_at_unix_ms,
-            _ => value,
-        };
+    let mut values = Values::new(view, repository, listing.sort);
+    for (digest, (mut value, name)) in first {
+        if values.are_needed() {
+            value = values.of(&digest)?;
+        }
         selection.offer(value, &name);
     }
-    selection
-        .finish(|_, name| load(view, repository, name))
-        .map(Some)
+    let page = selection.finish(|_, name| load(view, repository, name, &listing.text))?;
+    Ok(values.check().map(|()| page))
 }
 
-fn load(view: &dyn View, repository: &str, name: &str) -> Result<Option<Image>, Fault> {
+fn load(
+    view: &dyn View,
+    repository: &str,
+    name: &str,
+    filter: &str,
+) -> Result<Option<Image>, Fault> {
     let summary = if name.contains(':') {
         Summary::of_digest(view, repository, name)?
     } else {
@@ -215,19 +208,21 @@ fn load(view: &dyn View, repository: &str, name: &str) -> Result<Option<Image>, 
     };
     let tags = keys::tags_of(repository, &summary.digest);
     let (mut tag_count, immutability) = (0, policy::immutability(view, repository)?);
+    let mut other_tags = Vec::<String>::new();
+    let order = |a: &str, b: &str| {
+        let by_filter = contains(b, filter).cmp(&contains(a, filter));
+        by_filter.then_with(|| compare_versions(a, b))
+    };
     walk(view, tags.table(), tags.bytes(), |[_, _, tag], _| {
         tag_count += 1;
         summary.is_immutable |= immutability.covers(tag);
+        let position = other_tags.partition_point(|other| order(other, tag).is_lt());
+        if tag != name && position < IMAGE_TAGS_MAX {
+            other_tags.insert(position, tag.to_owned());
+            other_tags.truncate(IMAGE_TAGS_MAX);
+        }
         Ok(())
     })?;
-    let found = view.keys(&tags, &[], IMAGE_TAGS_MAX)?;
-    let mut other_tags = Vec::from_iter(
-        found
-            .iter()
-            .map(|key| keys::last_part(key))
-            .filter(|tag| tag != name),
-    );
-    other_tags.sort_by(|a, b| compare_versions(a, b));
     Ok(Some(Image {
         is_in_use: !image::users(view, repository, &summary.digest)?.is_empty(),
         summary,

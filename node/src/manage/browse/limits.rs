@@ -11,7 +11,7 @@ pub(crate) const PAGE_MAX: usize = 500;
 pub(crate) const QUERY_BYTES_MAX: usize = 600;
 
 /// Hexadecimal digits from which a search also matches digests.
-pub(super) const DIGEST_DIGITS_MIN: usize = 6;
+pub(crate) const DIGEST_DIGITS_MIN: usize = 6;
 
 /// Queries that run concurrently, and how long another waits for its turn.
 pub(super) const QUERIES_MAX: usize = 2;
@@ -26,8 +26,8 @@ pub(super) const USE_LOOKUPS_MAX: usize = 1_000;
 /// Distinct sets of findings that an overview collects before it counts their findings.
 pub(super) const FINDING_SETS_MAX: usize = 8_192;
 
-/// Tags that can be sorted by size or last pull, which takes several reads per tag.
-pub(crate) const COMPUTED_SORT_MAX: u64 = 1_000;
+/// Time for reading the sizes or the last pulls by which a list is sorted, in milliseconds.
+pub(super) const SORT_TIMEOUT_MS: u64 = 30_000;
 
 /// Manifest bytes that are parsed for one row of a listing. Beyond them, its size is unknown.
 pub(super) const SUMMARY_BYTES_MAX: u64 = 256 * 1024;
@@ -59,7 +59,7 @@ pub(super) const REPORTS_MAX: usize = 16;
 pub(super) const PLATFORMS_CACHED: NonZeroUsize = NonZeroUsize::new(10_000).unwrap();
 pub(super) const REPORTS_CACHED: NonZeroUsize = NonZeroUsize::new(REPORTS_MAX).unwrap();
 
-/// Tags shown for one image in a listing.
+/// Further tags shown for one image in a listing.
 pub(super) const IMAGE_TAGS_MAX: usize = 10;
 
 /// Rows of each list in the overview of vulnerabilities, by default and at most.

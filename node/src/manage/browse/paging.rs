@@ -76,6 +76,7 @@ impl Sort {
         Self::Size,
         Self::Pulled,
     ];
+    pub(crate) const TAGS_OF_IMAGE: &[Self] = &[Self::Version];
     pub(crate) const TRASH: &[Self] = &[Self::Pushed];
     pub(crate) const SEARCH: &[Self] = &[Self::Name];
 

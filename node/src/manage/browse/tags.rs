@@ -1,16 +1,15 @@
 //! The tag list of a repository.
 
-use roadstead_cluster::activity;
 use roadstead_cluster::metadata::{Fault, Table, View, keys};
-use roadstead_proto::RepositoryName;
 use roadstead_proto::digest_tag::cosign_subject;
 use roadstead_proto::rpc::state::Tag;
+use roadstead_proto::{Digest, RepositoryName};
 
-use super::limits::COMPUTED_SORT_MAX;
 use super::paging::Selection;
+use super::sorting::Values;
 use super::summary::pushed_at;
 use super::text::contains;
-use super::{Browser, Error, Listing, Page, Sort, Summary, decode, document, walk};
+use super::{Browser, Error, Listing, Page, Sort, Summary, decode, walk};
 use crate::auth::Principal;
 
 impl Browser {
@@ -24,48 +23,74 @@ impl Browser {
     ) -> Result<Page<Summary>, Error> {
         let repository = self.repository(principal, name).await?.name;
         let page = self.read(move |view| select(view, &repository, &listing, with_attachments));
-        let mut page = page.await?.ok_or_else(|| {
-            Error::Invalid(format!(
-                "at most {COMPUTED_SORT_MAX} tags can be sorted by size or last pull; filter them first"
-            ))
-        })?;
+        let mut page = page.await??;
         self.complete(name, &mut page.items).await;
         Ok(page)
     }
+
+    /// Lists the tags of one image.
+    pub(crate) async fn tags_of(
+        &self,
+        principal: &Principal,
+        name: &RepositoryName,
+        digest: &Digest,
+        listing: Listing,
+    ) -> Result<Page<String>, Error> {
+        let repository = self.repository(principal, name).await?.name;
+        let tags = keys::tags_of(&repository, digest.as_str());
+        self.read(move |view| {
+            let mut selection = Selection::new(&listing);
+            walk(view, tags.table(), tags.bytes(), |[_, _, tag], _| {
+                if contains(tag, &listing.text) {
+                    selection.offer(0, tag);
+                }
+                Ok(())
+            })?;
+            selection.finish(|_, tag| Ok(Some(tag.to_owned())))
+        })
+        .await
+    }
 }
 
-/// Returns `None` if too many tags match for the requested order.
 fn select(
     view: &dyn View,
     repository: &str,
     listing: &Listing,
     with_attachments: bool,
-) -> Result<Option<Page<Summary>>, Fault> {
+) -> Result<Result<Page<Summary>, Error>, Fault> {
     let mut selection = Selection::new(listing);
-    let mut is_sortable = true;
-    walk(
-        view,
-        Table::Tags,
-        keys::tags(repository).bytes(),
-        |[_, tag], row| {
-            if !contains(tag, &listing.text) || !with_attachments && cosign_subject(tag).is_some() {
-                return Ok(());
-            }
-            let row = || decode::<Tag>(row);
-            let value = match listing.sort {
-                Sort::Name | Sort::Version | Sort::Tags => 0,
-                Sort::Pushed => pushed_at(&row()?),
-                Sort::Size | Sort::Pulled if selection.total == COMPUTED_SORT_MAX => {
-                    is_sortable = false;
-                    return Ok(());
+    let mut values = Values::new(view, repository, listing.sort);
+    let is_listed = |tag: &str| {
+        contains(tag, &listing.text) && (with_attachments || cosign_subject(tag).is_none())
+    };
+    if values.are_needed() {
+        // The keys of this table begin like those of the manifests.
+        walk(
+            view,
+            Table::TaggedBy,
+            keys::manifests(repository).bytes(),
+            |[_, digest, tag], _| {
+                if is_listed(tag) {
+                    selection.offer(values.of(digest)?, tag);
                 }
-                Sort::Size => document::size(view, repository, &row()?.digest)?.unwrap_or(0),
-                Sort::Pulled => activity::of(view, repository, &row()?.digest)?.pulled_at_unix_ms,
-            };
-            selection.offer(value, tag);
-            Ok(())
-        },
-    )?;
-    let load = |_, tag: &str| Summary::of_tag(view, repository, tag);
-    is_sortable.then(|| selection.finish(load)).transpose()
+                Ok(())
+            },
+        )?;
+    } else {
+        walk(
+            view,
+            Table::Tags,
+            keys::tags(repository).bytes(),
+            |[_, tag], row| {
+                match listing.sort {
+                    _ if !is_listed(tag) => {}
+                    Sort::Pushed => selection.offer(pushed_at(&decode::<Tag>(row)?), tag),
+                    _ => selection.offer(0, tag),
+                }
+                Ok(())
+            },
+        )?;
+    }
+    let page = selection.finish(|_, tag| Summary::of_tag(view, repository, tag))?;
+    Ok(values.check().map(|()| page))
 }

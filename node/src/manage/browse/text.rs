@@ -26,7 +26,7 @@ pub(crate) fn short_digest(digest: &str) -> &str {
 }
 
 /// Substring search that ignores ASCII case.
-pub(super) fn contains(text: &str, part: &str) -> bool {
+pub(crate) fn contains(text: &str, part: &str) -> bool {
     part.is_empty()
         || text
             .as_bytes()
@@ -34,19 +34,35 @@ pub(super) fn contains(text: &str, part: &str) -> bool {
             .any(|window| window.eq_ignore_ascii_case(part.as_bytes()))
 }
 
-/// Orders text so that `2.3.12` follows `2.3.9`.
+/// A run of digits or of other characters in a tag. The order of the variants is that of tags.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Run<'a> {
+    /// Text after a number, such as `-rc`.
+    Suffix(&'a [u8]),
+    End,
+    /// The number of digits without leading zeros, and those digits.
+    Number(usize, &'a [u8]),
+    Text(&'a [u8]),
+}
+
+/// Orders text so that `2.3.12` follows `2.3.9`, and `1.0.0` follows `1.0.0-rc.1`.
 pub(super) fn compare_versions(a: &str, b: &str) -> Ordering {
-    fn parts(text: &str) -> impl Iterator<Item = (usize, &[u8])> {
+    fn runs(text: &str) -> impl Iterator<Item = Run<'_>> {
         let runs = text
             .as_bytes()
             .chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit());
-        runs.map(|run| match run.iter().position(|byte| *byte != b'0') {
-            _ if !run[0].is_ascii_digit() => (usize::MAX, run),
-            Some(start) => (run.len() - start, &run[start..]),
-            None => (0, &[][..]),
-        })
+        let runs = runs.enumerate().map(|(index, run)| match run[0] {
+            b'0'..=b'9' => {
+                let zeros = run.iter().take_while(|byte| **byte == b'0').count();
+                Run::Number(run.len() - zeros, &run[zeros..])
+            }
+            // A dot continues a version, and Helm stores the `+` before a build as `_`.
+            first if index == 0 || b"._".contains(&first) => Run::Text(run),
+            _ => Run::Suffix(run),
+        });
+        runs.chain([Run::End])
     }
-    parts(a).cmp(parts(b)).then_with(|| a.cmp(b))
+    runs(a).cmp(runs(b)).then_with(|| a.cmp(b))
 }
 
 pub(super) fn short_name(text: &str) -> String {

@@ -61,7 +61,7 @@ pub(super) const HOLDERS_MAX: usize = 5_000;
 pub(super) const HOLDER_LOOKUPS_MAX: usize = 4;
 pub(super) const HOLDER_LOOKUPS_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Entries of each list in the preview of a policy.
+/// Entries on a page of each list in the preview of a policy.
 pub(super) const PREVIEW_LISTED_MAX: usize = 100;
 
 /// Time after which the preview of a policy reports what it has found so far.

@@ -19,32 +19,42 @@ use crate::base::error::RegistryError;
 use crate::maintenance::repository_policy::retention::Pass;
 use crate::supply_chain::gate;
 
-/// A number of things, with the first of them.
+/// A number of things, with one page of them.
 #[derive(Debug)]
 pub(crate) struct Sample<T> {
     pub(crate) total: u64,
-    pub(crate) first: Vec<T>,
+    /// The number of things before the page.
+    pub(crate) offset: u64,
+    pub(crate) items: Vec<T>,
 }
 
 impl<T> Default for Sample<T> {
     fn default() -> Self {
         Self {
             total: 0,
-            first: Vec::new(),
+            offset: 0,
+            items: Vec::new(),
         }
     }
 }
 
 impl<T> Sample<T> {
     fn add(&mut self, item: T) {
-        self.total += 1;
-        if self.first.len() < PREVIEW_LISTED_MAX {
-            self.first.push(item);
+        if self.total >= self.offset && self.items.len() < PREVIEW_LISTED_MAX {
+            self.items.push(item);
         }
+        self.total += 1;
     }
 
-    pub(crate) fn omitted(&self) -> u64 {
-        self.total - self.first.len() as u64
+    /// Returns the offset of the previous page.
+    pub(crate) fn previous(&self) -> Option<u64> {
+        let start = self.offset.min(self.total);
+        (start > 0).then(|| start.saturating_sub(PREVIEW_LISTED_MAX as u64))
+    }
+
+    /// Returns the offset of the next page, which is `total` on the last one.
+    pub(crate) fn end(&self) -> u64 {
+        self.offset.min(self.total) + self.items.len() as u64
     }
 }
 
@@ -80,6 +90,22 @@ pub(crate) struct Effects {
     pub(crate) is_partial: bool,
 }
 
+impl Effects {
+    /// A cursor, such as `removed-100`, names a list and the offset of its page.
+    fn starting_at(cursor: &str) -> Self {
+        let (list, offset) = cursor.split_once('-').unwrap_or_default();
+        let (mut effects, offset) = (Self::default(), offset.parse().unwrap_or(0));
+        match list {
+            "removed" => effects.removed.offset = offset,
+            "kept" => effects.kept.offset = offset,
+            "immutable" => effects.immutable.offset = offset,
+            "denied" => effects.denied.offset = offset,
+            _ => {}
+        }
+        effects
+    }
+}
+
 /// One preview while it is computed.
 struct Preview<'a> {
     resources: &'a Resources,
@@ -103,6 +129,7 @@ impl Resources {
         principal: &Principal,
         project: Option<&str>,
         policy: &Policy,
+        cursor: &str,
     ) -> Result<Effects, ResourceError> {
         let pass = match project {
             Some(project) => {
@@ -119,7 +146,7 @@ impl Resources {
             project: project.unwrap_or_default(),
             policy,
             deadline: Instant::now() + PREVIEW_TIMEOUT,
-            effects: Effects::default(),
+            effects: Effects::starting_at(cursor),
         };
         preview.effects.warnings = rule_warnings(&self.metadata, policy)?;
         let (shrinking, removed_tags) = Box::pin(preview.run_retention(pass)).await?;

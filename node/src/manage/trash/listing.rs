@@ -20,9 +20,10 @@ use crate::auth::Principal;
 use crate::base::error::OperationError;
 use crate::config::Action;
 use crate::content::registry::repositories::confirm_overview;
-use crate::manage::browse::{Listing, Page, Queries, Selection};
+use crate::manage::browse::limits::DIGEST_DIGITS_MIN;
+use crate::manage::browse::{Listing, Page, Queries, Selection, contains};
 
-/// Selects entries. The listing's text must be part of the repository's name.
+/// Selects entries, in addition to the listing's text.
 #[derive(Debug, Default)]
 pub(crate) struct Filter {
     /// The name of a project selects all of its repositories.
@@ -163,15 +164,21 @@ impl Search<'_> {
         let pattern = self.filter.repositories.as_ref();
         let is_selected = pattern.is_none_or(|pattern| pattern.matches(name))
             || self.project.is_some_and(|project| is_within(name, project));
-        if !name.contains(&self.listing.text)
-            || !is_selected
+        if !is_selected
             || !self.principal.may(Action::Delete, name)
             || !self.principal.may(Action::Pull, name)
         {
             return Ok(Next::Removal);
         }
+        let is_whole = name.contains(&self.listing.text);
+        if !is_whole && !names_image(&self.listing.text, entry) {
+            return Ok(Next::Entry);
+        }
         // The order descends, and the rank puts a repository's own entry before its content.
-        if self.filter.run.is_none() && trash::has_deletion(self.view, name, record.at_ms)? {
+        if is_whole
+            && self.filter.run.is_none()
+            && trash::has_deletion(self.view, name, record.at_ms)?
+        {
             if self.deletions.insert((record.at_ms, name.clone())) {
                 self.selection.offer(record.at_ms, &format!("{name} 1  "));
             }
@@ -188,6 +195,15 @@ impl Search<'_> {
         }
         Ok(Next::Entry)
     }
+}
+
+/// Returns whether a filter is part of `NAME:TAG`, the start of the digest, or both with `@` between.
+fn names_image(text: &str, entry: &TrashEntry) -> bool {
+    let hex = entry.digest.split_once(':').unwrap_or_default().1;
+    let is_digest = |start: &str| entry.digest.starts_with(start) || hex.starts_with(start);
+    let (name, digest) = text.split_once('@').unwrap_or((text, ""));
+    contains(&format!("{}:{}", entry.repository, entry.tag), name) && is_digest(digest)
+        || text.len() >= DIGEST_DIGITS_MIN && is_digest(text)
 }
 
 fn describe(view: &dyn View, entry: TrashEntry, now_ms: u64) -> Result<TrashedItem, Fault> {

@@ -2,6 +2,7 @@
 
 use actix_web::HttpResponse;
 use askama::Template;
+use roadstead_cluster::metadata::pair;
 use roadstead_proto::rpc::replication::RuleStatus;
 use roadstead_proto::rpc::resources::Kind;
 use serde_json::json;
@@ -65,6 +66,8 @@ struct RulePage<'a> {
     controls: Vec<Control>,
     /// The keys that the form does not show, and keeps.
     rest: Option<String>,
+    /// Only `roadstead site unpair` deletes the rule of a pair.
+    is_of_pair: bool,
     image: &'a str,
     test: Option<Test>,
 }
@@ -173,7 +176,9 @@ async fn show(
         test = Some(Test::run(console, name, image).await);
     }
     let submitted = feedback.input().and_then(|_| visit.version().ok());
+    let pair = visit.web.metadata.read_local(|view| pair::get(view))?;
     feedback.render(&RulePage {
+        is_of_pair: pair.is_some_and(|pair| pair.rule == name),
         layout: visit.layout(&format!("Replication rule {name}")),
         feedback,
         version: submitted.unwrap_or(remote.version),
