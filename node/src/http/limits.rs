@@ -201,6 +201,9 @@ pub(super) const AUDIT_WINDOWS_MAX: usize = 10;
 pub(super) const AUDIT_ENTRIES_PER_READ: usize = 500;
 pub(super) const AUDIT_READS_MAX: usize = 40;
 
+/// Repositories in which the UI looks up a blocked image.
+pub(super) const BLOCKED_HOLDERS_MAX: usize = 100;
+
 /// Maximum size of a request to the JSON API, in bytes.
 pub(super) const API_BODY_BYTES_MAX: usize = 1 << 20;
 

@@ -2,25 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roadstead_cluster::metadata::view::ViewExt;
-use roadstead_cluster::metadata::{Fault, View, digests, keys};
+use roadstead_cluster::metadata::{Fault, View, digests};
 use roadstead_cluster::{Metadata, in_use};
+use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::admin::{BlockImageResponse, BlockedUse, UnblockImageResponse};
 use roadstead_proto::rpc::policy::Policy;
-use roadstead_proto::{Digest, RepositoryName};
 
 use crate::base::error::{OperationError, RegistryError};
 use crate::base::remote_registry::Document;
 use crate::config::policy_document;
-use crate::content::image_deletion::{Target, Version};
+use crate::content::image_deletion::{ShortDigest, Target, Version};
 use crate::content::registry::{WriteAccess, attachments};
 use crate::maintenance::repository_policy::{Policies, blocks};
 
 /// The characters of a reason, which leaves room for the name of the image.
 const REASON_CHARS_MAX: usize = 200;
-
-/// The repositories in which a blocked image is looked up.
-const HOLDERS_MAX: usize = 20;
 
 #[derive(Debug)]
 pub(crate) struct Blocker {
@@ -105,12 +101,22 @@ impl Blocker {
     ) -> Result<UnblockImageResponse, OperationError> {
         let _turn = self.policies.turn.lock().await;
         let mut policy = self.policies.current().await?.policy.unwrap_or_default();
-        let (names, digest) = if image.parse::<Digest>().is_ok() {
-            let names = self.metadata.read(|view| holders(view, image)).await?;
-            (names, image.to_owned())
+        // A block covers every repository, so its digest is enough to name it.
+        let (name, digest) = if let Ok(short) = image.trim_start_matches('@').parse::<ShortDigest>()
+        {
+            let search = |_: &dyn View, start: &str| {
+                let blocked = blocks::images(&policy).filter(|it| it.starts_with(start));
+                Ok(blocked.cloned().collect())
+            };
+            (
+                None,
+                short
+                    .expand(&self.metadata, search, "the block list")
+                    .await?,
+            )
         } else {
             let (name, digest) = self.resolve(image, &policy).await?;
-            (vec![name], digest)
+            (Some(name), digest)
         };
         let removed = Vec::from_iter(
             blocks::take(&mut policy, &digest)
@@ -123,6 +129,7 @@ impl Blocker {
                  index, and remove other entries from the policy that has them"
             )));
         }
+        let listed = BTreeSet::from_iter(policy.blocklist.iter().map(|it| it.digest.clone()));
         self.policies.replace(policy).await?;
         let mut still_blocked = Vec::new();
         for (registry, digest) in self
@@ -132,11 +139,12 @@ impl Blocker {
             .flat_map(|it| removed.iter().map(move |digest| (it, digest)))
         {
             let parsed = digest.parse().map_err(RegistryError::from)?;
-            for name in &names {
-                if registry.pull_rules().is_blocked(name, &parsed)? {
-                    still_blocked.push(digest.clone());
-                    break;
-                }
+            let is_blocked = match &name {
+                Some(name) => registry.pull_rules().is_blocked(name, &parsed)?,
+                None => listed.contains(digest),
+            };
+            if is_blocked {
+                still_blocked.push(digest.clone());
             }
         }
         Ok(UnblockImageResponse {
@@ -144,13 +152,6 @@ impl Blocker {
             still_blocked,
         })
     }
-}
-
-/// Returns the first repositories that have a manifest.
-pub(crate) fn holders(view: &dyn View, digest: &str) -> Result<Vec<RepositoryName>, Fault> {
-    let found = view.keys(&keys::holders_of_manifest(digest), &[], HOLDERS_MAX)?;
-    let names = found.iter().map(|key| keys::last_part(key).parse());
-    Ok(names.flatten().collect())
 }
 
 /// Finds the platforms of an image, also in the trash, and the workloads that run any of them.

@@ -19,7 +19,12 @@ fn delete_is_offered_exactly_where_it_succeeds() {
     let platform = app.push_image("amd64", 2).manifest;
     let list = index(&[platform.descriptor()]);
     app.put_manifest("multi", &list).expect(201);
-    let signature = attach(&app, &release, "application/vnd.cncf.notary.signature", b"s");
+    let signature = attach(
+        &app,
+        &release,
+        "application/vnd.cncf.notary.signature",
+        b"s",
+    );
     let signature = format!("@{}", signature.digest());
     let cosign = format!("sha256-{}.sig", release.digest().hex());
     app.push_image(&cosign, 3);
@@ -130,7 +135,9 @@ fn the_overview_groups_conditions_and_shortens_digests() {
     let registry = with_rules(Setup::default());
     let admin = user(&registry, "admin");
     let image = admin.repository("team/app").push_image("1", 1).manifest;
-    let layer = image.value["layers"][0]["digest"].as_str().expect("a digest");
+    let layer = image.value["layers"][0]["digest"]
+        .as_str()
+        .expect("a digest");
     for blob in registry.digests() {
         std::fs::remove_file(&blob.0).expect("a stored blob");
     }

@@ -2,6 +2,8 @@
 
 use actix_web::HttpResponse;
 use askama::Template;
+use roadstead_cluster::metadata::keys;
+use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::policy;
 use roadstead_proto::rpc::admin::BlockImageRequest;
 use roadstead_proto::{Digest, Reference, RepositoryName};
@@ -9,10 +11,11 @@ use roadstead_proto::{Digest, Reference, RepositoryName};
 use super::confirm::Question;
 use super::feedback::Feedback;
 use super::format::DigestText;
-use super::{Layout, Visit, WebError};
+use super::{Layout, Visit, WebError, render};
 use crate::config::Action;
 use crate::content::gate_rules::metrics::Outcome;
 use crate::content::image_deletion::{Target, Version};
+use crate::http::limits::BLOCKED_HOLDERS_MAX;
 use crate::http::web::console::Console;
 use crate::maintenance::repository_policy::blocks;
 use crate::manage::blocking;
@@ -28,9 +31,8 @@ struct BlockPage<'a> {
 
 #[derive(Template)]
 #[template(path = "admin/blocked.html")]
-struct ListPage<'a> {
+struct ListPage {
     layout: Layout,
-    feedback: &'a Feedback<'a>,
     images: Vec<Blocked>,
     may_unblock: bool,
 }
@@ -46,10 +48,13 @@ fn may_change(visit: &Visit<'_>) -> Result<bool, WebError> {
     Ok(is_writable && visit.editor().is_ok() && visit.principal()?.is_admin())
 }
 
-/// Returns the repositories that have an image, among those that the visitor may see.
+/// Returns the first repositories that have an image, without those that the visitor may not see.
 fn holders(visit: &Visit<'_>, digest: &str) -> Result<Vec<RepositoryName>, WebError> {
     let (metadata, principal) = (&visit.web.metadata, visit.principal()?);
-    let mut names = metadata.read_local(|view| blocking::holders(view, digest))?;
+    let prefix = keys::holders_of_manifest(digest);
+    let found = metadata.read_local(|view| view.keys(&prefix, &[], BLOCKED_HOLDERS_MAX))?;
+    let names = found.iter().flat_map(|key| keys::last_part(key).parse());
+    let mut names = Vec::<RepositoryName>::from_iter(names);
     names.retain(|name| principal.may(Action::Pull, name.as_str()));
     Ok(names)
 }
@@ -70,10 +75,8 @@ pub(super) async fn list(
             });
         }
     }
-    let feedback = Feedback::none(visit);
-    feedback.render(&ListPage {
+    render(&ListPage {
         layout: visit.layout("Blocked images"),
-        feedback: &feedback,
         images,
         may_unblock: may_change(visit)?,
     })
@@ -174,5 +177,5 @@ pub(super) async fn unblock(visit: &Visit<'_>, image: &str) -> Result<HttpRespon
         return question.ask(visit);
     }
     console.unblock(image.to_owned()).await?;
-    Ok(visit.redirect(&format!("{back}?saved=true")))
+    Ok(visit.redirect(question.back))
 }

@@ -15,7 +15,7 @@ use crate::http::web::console::Condition;
 use crate::manage::browse::{Kind, Listing, Summary};
 
 /// The parameters that links to the same page keep. A cursor is never kept.
-const KEPT: [&str; 22] = [
+const KEPT: [&str; 18] = [
     "q",
     "sort",
     "order",
@@ -34,10 +34,6 @@ const KEPT: [&str; 22] = [
     "until",
     "layers",
     "scanner",
-    "rule",
-    "index",
-    "preset",
-    "remove",
 ];
 
 pub(super) struct Layout {

@@ -34,6 +34,8 @@ pub(super) trait Target {
 pub(super) struct Editor {
     /// The start of a link to this page, to which parameters are appended.
     pub(super) link: &'static str,
+    /// Like `link`, with the parameters of the selected form.
+    pub(super) form_link: String,
     pub(super) version: u64,
     pub(super) may_change: bool,
     pub(super) may_preview: bool,
@@ -88,6 +90,14 @@ impl Selection {
             selection.preset = Some(preset.ok_or(WebError::NotFound)?);
         }
         Ok(Some(selection))
+    }
+
+    /// Returns the parameters that [`Self::of`] reads, each followed by `&`.
+    fn query(self) -> String {
+        let index = self.index.map(|it| it.to_string()).unwrap_or_default();
+        let (rule, preset) = (self.section.key(), self.preset.map_or("", |it| it.key));
+        let remove = self.is_removal;
+        format!("rule={rule}&index={index}&preset={preset}&remove={remove}&")
     }
 
     fn presets(self) -> &'static [Preset] {
@@ -248,8 +258,11 @@ impl<T: Target> Session<'_, T> {
         let document = to_json(&policy);
         let keys = document.as_object().into_iter().flat_map(|it| it.keys());
         let has_form = |key: &str| Section::ALL.iter().any(|section| section.key() == key);
+        let link = project.map_or("?", |_| "?tab=policy&");
+        let query = self.selection.filter(|_| form.is_some());
         Ok(Editor {
-            link: project.map_or("?", |_| "?tab=policy&"),
+            link,
+            form_link: link.to_owned() + &query.map(Selection::query).unwrap_or_default(),
             version: feedback.next_version(version),
             may_change: self.target.may_change(),
             may_preview: allows(visit.principal()?, Operation::PreviewRetention, project),
