@@ -1,4 +1,4 @@
-// Copy buttons and the search shortcut. Every page works without this script.
+// Copy buttons, double clicks and the search shortcut. Every page works without this script.
 
 async function copy(text) {
   if (navigator.clipboard) {
@@ -24,6 +24,11 @@ document.addEventListener("click", async (event) => {
   button.focus();
   clearTimeout(status.timer);
   status.timer = setTimeout(() => (status.textContent = ""), 2500);
+});
+
+// A second request would replace the response to the first, which has the details of the result.
+document.addEventListener("click", (event) => {
+  if (event.detail > 1 && event.target.closest("button")?.form?.method === "post") event.preventDefault();
 });
 
 document.addEventListener("keydown", (event) => {

@@ -140,9 +140,8 @@ class Pages(PageTest):
         self.browser.activate("Delete prod", "restore it from the trash")
         self.browser.activate("Delete image", "Deleted undone:prod")
         self.check_layout("deleted-image")
-        self.browser.activate("Undo", "Restored")
+        self.browser.activate("Undo", "were restored")
         self.check_layout("undone")
-        self.browser.activate("Open undone", "Untagged")
         self.assertEqual(digest(), good)
 
     def test_delete_in_bulk_then_restore_and_purge(self):

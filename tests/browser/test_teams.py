@@ -99,7 +99,7 @@ class Teams(PageTest):
     def push_as_robot_and_developer(self):
         self.submit("Robots", "No robot accounts")
         self.fill(Name="ci", Description="Release pipeline", Access="Pull and")
-        self.submit("Create account", "not shown again")
+        self.submit("Create account", "Copy the secret now")
         self.check_layout("robot-secret")
         name, secret, _ = self.browser.evaluate("[...document.querySelectorAll('code')].map(e => e.innerText)")
         self.site.log_in(name, secret)

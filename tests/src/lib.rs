@@ -18,6 +18,7 @@ pub mod client;
 pub mod directory;
 pub mod distribution;
 pub mod fixture;
+pub mod form;
 pub mod group;
 pub mod mount;
 pub mod moving;

@@ -97,7 +97,7 @@ impl Robots for Service {
             .map_err(status::of_metadata)?
             .ok_or_else(|| not_found(name))?;
         let expires_at_unix_ms = rotated_expiry(name, &row, request.lifetime_ms)?;
-        let secret = Secret::generate().map_err(|error| status::of(&error))?;
+        let secret = Secret::replacing(&row).map_err(|error| status::of(&error))?;
         let rotate = RotateRobot {
             name: name.to_owned(),
             secret_hash: secret.hash,

@@ -26,7 +26,7 @@ use super::limits::{TOKEN_DESCRIPTION_CHARS_MAX, TOKEN_LIMITS_MAX};
 use super::oidc::Proven;
 use super::replicated::{self, Intent};
 use super::robots::parse_grant;
-use super::secret::random;
+use super::secret::{from_seed, random};
 use super::standing::{self, Pause};
 use super::users::Users;
 use super::{AuthError, User};
@@ -52,7 +52,12 @@ impl Kind {
         }
     }
 
-    /// A new secret and its record. The secret ends with the user name, which locates the record.
+    /// A secret ends with the user name, which locates its record.
+    fn secret(self, user: &str, digits: &str) -> String {
+        format!("{}{digits}{}", self.prefix(), URL_SAFE_NO_PAD.encode(user))
+    }
+
+    /// A new secret and its record.
     fn generate(
         self,
         user: &str,
@@ -60,7 +65,7 @@ impl Kind {
         lifetime: Duration,
         digits: &str,
     ) -> Result<(String, Credential), RegistryError> {
-        let secret = format!("{}{digits}{}", self.prefix(), URL_SAFE_NO_PAD.encode(user));
+        let secret = self.secret(user, digits);
         let now = unix_ms();
         let credential = Credential {
             id: random::<8>()?,
@@ -443,19 +448,42 @@ impl Accounts {
         if lifetime.is_zero() || lifetime > self.users.personal_token_lifetime {
             return Err(AccountError::Lifetime);
         }
-        let (secret, token) = Kind::PersonalToken.generate(
-            &session.user.name,
-            description,
-            lifetime,
-            &random::<SECRET_BYTES>()?,
-        )?;
+        let id = random::<8>()?;
+        let digits = from_seed(&id).map_or_else(random::<SECRET_BYTES>, Ok)?;
+        let (secret, token) =
+            Kind::PersonalToken.generate(&session.user.name, description, lifetime, &digits)?;
         let create = CreateToken {
             session_id: session.credential_id.clone(),
-            token: Some(Credential { limits, ..token }),
+            token: Some(Credential {
+                id,
+                limits,
+                ..token
+            }),
         };
         self.change(&session.user.name, Change::CreateToken(create))
             .await?;
         Ok(secret)
+    }
+
+    /// Returns the secret of the token that the current form has created. If overlapping requests
+    /// have created several, only the first stays.
+    pub(crate) async fn recall_token(
+        &self,
+        session: &Holder,
+    ) -> Result<Option<String>, AccountError> {
+        let recall = |token: Credential| {
+            let secret = Kind::PersonalToken.secret(&session.user.name, &from_seed(&token.id)?);
+            has_hash(&token, &Sha256::digest(&secret)).then_some((token.id, secret))
+        };
+        let mut own = Vec::from_iter(self.tokens(session).await?.into_iter().filter_map(recall));
+        let first = own.pop();
+        for (id, _) in own {
+            match self.revoke_token(session, &id).await {
+                Ok(()) | Err(AccountError::Unknown) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(first.map(|(_, secret)| secret))
     }
 
     /// Gives a token a new lifetime from now, and returns its end.

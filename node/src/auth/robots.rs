@@ -17,7 +17,7 @@ use uuid::Uuid;
 use super::cache::Cache;
 use super::last_use::Recorder;
 use super::replicated::{self, Intent};
-use super::secret::random;
+use super::secret::{from_seed, random};
 use super::users::Users;
 use super::{AuthError, ClientAddress};
 use crate::base::error::RegistryError;
@@ -35,12 +35,39 @@ pub(crate) struct Secret {
 
 impl Secret {
     pub(crate) fn generate() -> Result<Self, RegistryError> {
-        let text = format!("{SECRET_PREFIX}{}", random::<32>()?);
-        Ok(Self {
+        Self::with_id(Uuid::new_v4().to_string())
+    }
+
+    /// Returns the successor of a robot's secret. All requests of one form choose the same, before
+    /// and after one of them has stored it, so only one can rotate.
+    pub(crate) fn replacing(row: &state::Robot) -> Result<Self, RegistryError> {
+        if let Some(secret) = Self::recall(row) {
+            return Ok(secret);
+        }
+        match from_seed(&format!("after {}", row.credential_id)) {
+            Some(id) => Self::with_id(format!("{id:.32}")),
+            None => Self::generate(),
+        }
+    }
+
+    /// Returns a robot's secret, if the current form has issued it.
+    pub(crate) fn recall(row: &state::Robot) -> Option<Self> {
+        let secret = Self::new(row.credential_id.clone(), &from_seed(&row.credential_id)?);
+        (secret.hash == row.secret_hash).then_some(secret)
+    }
+
+    fn with_id(id: String) -> Result<Self, RegistryError> {
+        let digits = from_seed(&id).map_or_else(random::<32>, Ok)?;
+        Ok(Self::new(id, &digits))
+    }
+
+    fn new(id: String, digits: &str) -> Self {
+        let text = format!("{SECRET_PREFIX}{digits}");
+        Self {
             hash: Bytes::copy_from_slice(&Sha256::digest(&text)),
-            id: Uuid::new_v4().to_string(),
+            id,
             text,
-        })
+        }
     }
 }
 

@@ -23,6 +23,18 @@ pub(crate) fn derive(secret: &str, purpose: &str) -> String {
     HEXLOWER.encode(sign(&key, purpose.as_bytes()).as_ref())
 }
 
+tokio::task_local! {
+    /// Set while a form is handled. The secrets that it issues are derived from this and their IDs,
+    /// so that a repeated form can show them again.
+    pub(crate) static SEED: Option<String>;
+}
+
+/// A value that is derived from [`SEED`], if that is set.
+pub(super) fn from_seed(purpose: &str) -> Option<String> {
+    let derived = SEED.try_with(|seed| seed.as_ref().map(|seed| derive(seed, purpose)));
+    derived.ok().flatten()
+}
+
 /// A short hash that tells versions of a value apart.
 pub(super) fn version(value: &[u8]) -> String {
     HEXLOWER.encode(&Sha256::digest(value)[..8])

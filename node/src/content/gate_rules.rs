@@ -23,7 +23,7 @@ use self::limits::PROJECTS_CACHED;
 use self::metrics::{Counters, Outcome};
 use self::review::ReviewRules;
 pub(crate) use self::rule::{Check, Condition, Rule, Rules, parse};
-pub(crate) use self::vulnerabilities::{Exception, Vulnerabilities, excuse};
+pub(crate) use self::vulnerabilities::{Exception, Vulnerabilities, excuse, withdraw};
 use crate::base::error::RegistryError;
 use crate::base::mutex::lock;
 

@@ -11,6 +11,7 @@ use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{ApplyRetention, Removal};
 use roadstead_proto::rpc::policy::RetentionTotals;
 use roadstead_proto::rpc::state::InUseImage;
+use roadstead_proto::rpc::state::trash_record::Cause;
 
 use self::limits::{IMAGES_MAX, TAGS_NAMED_MAX, TAGS_PER_COMMAND};
 pub(crate) use self::reference::{ShortDigest, Target, Version};
@@ -27,6 +28,17 @@ pub(crate) async fn new_run(metadata: &Metadata) -> Result<u64, roadstead_cluste
     } else {
         0
     })
+}
+
+/// Returns the ID of the image deletion that has moved a manifest to the trash.
+pub(crate) async fn run_of(
+    metadata: &Metadata,
+    repository: &str,
+    digest: &str,
+) -> Result<Option<u64>, roadstead_cluster::Error> {
+    let record = metadata.read(|view| trash::removal_of(view, repository, digest));
+    let record = record.await?.filter(|it| it.cause() == Cause::Request);
+    Ok(record.map(|it| it.run).filter(|run| *run > 0))
 }
 
 /// The deletion of one image.
@@ -132,7 +144,7 @@ impl Plan {
         _: WriteAccess,
         metadata: &Metadata,
     ) -> Result<u64, OperationError> {
-        let (repository, run) = (self.repository.as_str(), new_run(metadata).await?);
+        let (repository, mut run) = (self.repository.as_str(), new_run(metadata).await?);
         for Planned { deletion, .. } in &self.images {
             let digest = &deletion.digest;
             let remove = |removals: Vec<Removal>| {
@@ -161,6 +173,8 @@ impl Plan {
                     "{digest} was tagged or added to an index during its deletion, and was kept"
                 )));
             }
+            // If a concurrent request came first, one ID must restore what both have deleted.
+            run = run_of(metadata, repository, digest).await?.unwrap_or(run);
             tracing::info!(repository, digest, run, "image deleted");
         }
         Ok(run)

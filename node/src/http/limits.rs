@@ -224,3 +224,13 @@ pub(super) const METRICS_CONNECTIONS_MAX: usize = 128;
 /// How long a connection that reached a sick node takes new requests. Its client then reconnects,
 /// and is routed again.
 pub(super) const DETOUR_TIME: Duration = Duration::from_secs(2);
+
+/// The newest events among which a form looks for its earlier submission, and how many it reads at
+/// a time.
+pub(super) const FORM_EVENTS_MAX: u64 = 50_000;
+pub(super) const FORM_EVENTS_STEP: u64 = 500;
+
+/// How long a refused form waits for the audit entry of an overlapping submission, and how often it
+/// checks.
+pub(super) const FORM_ENTRY_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const FORM_ENTRY_POLL: Duration = Duration::from_millis(100);

@@ -38,7 +38,7 @@ use crate::base::net::traffic::Forwarded;
 use crate::base::telemetry::metrics::Handler;
 
 /// The query parameters of a request. If a parameter is repeated, `get` returns the first value.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Query(Vec<(String, String)>);
 
 impl Query {
@@ -54,6 +54,12 @@ impl Query {
 
     pub(super) fn parse(form: &[u8]) -> Self {
         Self(form_urlencoded::parse(form).into_owned().collect())
+    }
+
+    /// The inverse of [`Self::parse`].
+    pub(super) fn encode(&self) -> String {
+        let mut form = form_urlencoded::Serializer::new(String::new());
+        form.extend_pairs(&self.0).finish()
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&str> {

@@ -224,10 +224,14 @@ pub(super) async fn read_form(
 /// Returns whether a request with this CSRF token came from one of this registry's pages.
 pub(super) fn is_from_own_page(shared: &Shared, request: &HttpRequest, token: &[u8]) -> bool {
     let site = request.headers().get("sec-fetch-site");
+    site.is_none_or(|site| site == "same-origin") && csrf_source(shared, request, token).is_some()
+}
+
+/// Returns the secret from which a CSRF token is derived.
+pub(super) fn csrf_source(shared: &Shared, request: &HttpRequest, token: &[u8]) -> Option<String> {
     let is_source =
         |secret: &String| verify_slices_are_equal(token, derive(secret, "csrf").as_bytes()).is_ok();
-    site.is_none_or(|site| site == "same-origin")
-        && csrf_secrets(shared, request).iter().any(is_source)
+    csrf_secrets(shared, request).into_iter().find(is_source)
 }
 
 /// Returns the value of a cookie, including one that the response will set.

@@ -23,6 +23,8 @@ mod format;
 mod heading;
 mod layout;
 mod lists;
+mod mistake;
+mod origin;
 mod password;
 mod policy;
 mod project;
@@ -31,6 +33,7 @@ mod prose;
 mod robots;
 mod rollback;
 mod sign_in;
+mod submission;
 mod tokens;
 mod trash;
 mod undo;
@@ -49,6 +52,7 @@ use self::visit::Visit;
 use super::web::{Web, WebError};
 use super::{Shared, guard, session};
 use crate::auth::Requirement;
+use crate::auth::secret::SEED;
 use crate::base::error::RegistryError;
 use crate::config::Action;
 
@@ -100,10 +104,17 @@ pub(super) async fn serve(
         asset
     } else {
         let result = match visit.admit(payload).await {
-            Ok(()) => visit.context().scope(Box::pin(dispatch(&visit))).await,
+            Ok(()) => {
+                let seed = visit.submission.as_ref().map(|it| it.seed.clone());
+                let page = SEED.scope(seed, Box::pin(dispatch(&visit)));
+                visit.context().scope(page).await
+            }
             Err(failure) => Err(failure),
         };
-        let mut response = result.unwrap_or_else(|failure| error_page(&visit, failure));
+        let mut response = match result {
+            Ok(response) => response,
+            Err(failure) => Box::pin(mistake::respond(&visit, failure)).await,
+        };
         session::set_cookies(request, &mut response);
         response
     };
@@ -215,7 +226,8 @@ struct ErrorPage {
     message: String,
 }
 
-fn error_page(visit: &Visit<'_>, failure: WebError) -> HttpResponse {
+/// Returns the page for a failure, and its message.
+fn error_page(visit: &Visit<'_>, failure: WebError) -> (HttpResponse, String) {
     let Visit {
         shared, request, ..
     } = *visit;
@@ -225,9 +237,10 @@ fn error_page(visit: &Visit<'_>, failure: WebError) -> HttpResponse {
     let mut response = match failure {
         WebError::SignIn if session::can_sign_in(shared) => {
             let login = session::login_url(shared, request);
-            return HttpResponse::SeeOther()
+            let redirect = HttpResponse::SeeOther()
                 .insert_header((header::LOCATION, login))
                 .finish();
+            return (redirect, message);
         }
         WebError::SignIn => {
             message += " This registry has no sign-in method for browsers.";
@@ -246,7 +259,7 @@ fn error_page(visit: &Visit<'_>, failure: WebError) -> HttpResponse {
     let layout = visit.layout(status.canonical_reason().unwrap_or("Error"));
     let html = HeaderValue::from_static("text/html; charset=utf-8");
     response.headers_mut().insert(header::CONTENT_TYPE, html);
-    response
-        .set_body(ErrorPage { layout, message }.render().unwrap_or_default())
-        .map_into_boxed_body()
+    let page = ErrorPage { layout, message };
+    let response = response.set_body(page.render().unwrap_or_default());
+    (response.map_into_boxed_body(), page.message)
 }

@@ -1,6 +1,8 @@
 """The administrator's forms, submitted through any node. Each changes only what it shows."""
 
+import base64
 import random
+import re
 from typing import Optional
 
 import credentials
@@ -96,6 +98,31 @@ def free_space_through_form(world: World, rng: random.Random) -> Optional[str]:
     browser.submit("/ui/admin/storage/free", hours="0", previewed=previewed, action="destroy", confirm="destroy")
     note_forced(world, site)
     world.settle()
+    return None
+
+
+@operation("jsonapi")
+def repeat_robot_forms(world: World, rng: random.Random) -> Optional[str]:
+    """The client takes the nodes in turn, so each repetition of a form reaches another one."""
+    site = rng.choice(world.sites)
+    if not (browser := sign_in(world, site)):
+        return SKIPPED
+    name = f"twice-{rng.getrandbits(32):x}"
+    world.log(f"  {site.name}: the forms of robot {name} are submitted twice")
+
+    def twice(path: str, **fields: str) -> set[str]:
+        nonce = attribute(browser.send("GET", path), 'name="nonce" value')
+        pages = [browser.submit(path, nonce=nonce, **fields).body.decode() for _ in range(2)]
+        return {"".join(re.findall('data-copy="(rsr_[^"]*)', page)) for page in pages}
+
+    created = twice("/ui/admin/robots", name=name, repositories="forms/**", actions="pull", days="7")
+    rotated = twice(f"/ui/admin/robots/{name}/rotate", confirm=name, overlap="24")
+    require(len(created) == len(rotated) == 1, f"{site.name} shows another secret for a repeated form")
+    for secret in created | rotated:
+        login = base64.b64encode(f"robot+{name}:{secret}".encode()).decode()
+        response = site.client.request("GET", "/v2/", None, {"Authorization": f"Basic {login}"})
+        require(response.ok, f"{site.name} refuses a secret of {name} within the overlap: {response}")
+    twice(f"/ui/admin/robots/{name}/revoke", confirm=name)
     return None
 
 

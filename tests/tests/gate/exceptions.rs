@@ -2,6 +2,7 @@
 
 use roadstead_tests::cli::run_cli;
 use roadstead_tests::fixture::Document;
+use roadstead_tests::form::Form;
 use roadstead_tests::receiver::Receiver;
 use roadstead_tests::visitor::text;
 use roadstead_tests::{Registry, Setup};
@@ -278,6 +279,30 @@ fn an_exception_is_added_and_extended_on_the_page_of_its_finding() {
 }
 
 #[test]
+fn the_form_of_an_exception_starts_from_it_and_can_narrow_or_remove_it() {
+    let lab = Lab::new();
+    let (registry, _) = with_teams(&lab);
+    let exact = "2099-01-01T12:00:00Z";
+    apply(&registry, &policy("shop/**", &json!([{"id": CVE, "until": exact, "reason": "old"}])));
+    let allow = || admin_json(&registry, "policy show")["policy"]["vulnerabilities"][0]["allow"].take();
+    let statuses = || ["shop/web", "shop/api"].map(|name| status(&registry, name));
+    let page = format!("/ui/exception/shop/web:vulnerable?id={CVE}");
+    let mut root = signed_in(&registry, "root");
+    let mut press_twice = |button: &str, values: &[(&str, &str)], result: &str| {
+        let form = Form::open(&mut root, &page, button).with(values);
+        for _ in 0..2 {
+            assert!(text(&form.submit(&mut root)).contains(result), "{values:?}");
+        }
+    };
+    press_twice("Save", &[("reason", "new")], "The exception was saved");
+    assert_eq!(allow(), json!([{"id": CVE, "until": exact, "reason": "new"}]));
+    press_twice("Save", &[("scope", "")], "The exception was saved");
+    assert_eq!(statuses(), [200, 403]);
+    press_twice("Remove", &[], "The exception was removed");
+    assert_eq!((statuses(), allow()), ([403, 403], Value::Null));
+}
+
+#[test]
 fn an_operator_requests_a_scan_on_the_page_of_an_image() {
     let lab = Lab::new();
     let (registry, _) = with_teams(&lab);
@@ -289,7 +314,10 @@ fn an_operator_requests_a_scan_on_the_page_of_an_image() {
     let mut root = signed_in(&registry, "root");
     assert!(text(&root.get(tab)).contains(action));
     lab.write("vulnerable.json", "[]");
-    root.submit(action, &[]).expect(303);
+    let form = Form::open(&mut root, tab, "Scan again");
+    for _ in 0..2 {
+        assert!(text(&form.submit(&mut root)).contains("A new scan was requested"));
+    }
     assert!(text(&root.get(tab)).contains("A new scan is queued"));
     let _worker = lab.worker(&registry, &[]);
     assert_eq!(

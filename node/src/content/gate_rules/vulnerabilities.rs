@@ -128,6 +128,21 @@ pub(crate) fn excuse(
     Ok(())
 }
 
+/// Removes the entries with the ID and the scope of an exception from the rules for `repository`.
+pub(crate) fn withdraw(policy: &mut Policy, repository: &str, exception: &Exception) {
+    let is_same = |entry: &Allowance| entry.id.eq_ignore_ascii_case(&exception.id);
+    let rules = policy.vulnerabilities.iter_mut();
+    for rule in rules.filter(|rule| covers(&rule.repositories, repository)) {
+        if exception.repositories.is_empty() {
+            rule.allow.retain(|entry| !is_same(entry));
+        }
+        rule.scoped_allow.retain(|scoped| {
+            scoped.repositories != exception.repositories
+                || !scoped.allowance.as_ref().is_some_and(is_same)
+        });
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

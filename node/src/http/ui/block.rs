@@ -59,14 +59,14 @@ pub(super) async fn block(visit: &Visit<'_>, image: &str) -> Result<HttpResponse
             reason: visit.field("reason").to_owned(),
             dry_run: false,
         };
-        match console.block(request).await {
-            Ok(_) => return Ok(visit.redirect(&format!("r/{image}"))),
+        match visit.once(console.block(request)).await {
+            Ok(_) => return Ok(visit.finish(&format!("r/{image}"), "blocked")),
             Err(failure) => feedback = Feedback::failed(visit, &failure),
         }
     }
     let name = target.repository.as_str();
     feedback.render(&BlockPage {
-        layout: visit.layout("Block image"),
+        layout: visit.form_layout("Block image", &format!("r/{image}")),
         feedback: &feedback,
         image: &target,
         effect: visit
@@ -89,6 +89,6 @@ pub(super) async fn unblock(visit: &Visit<'_>, image: &str) -> Result<HttpRespon
     if !question.is_confirmed(visit) {
         return question.ask(visit);
     }
-    console.unblock(image.to_owned()).await?;
-    Ok(visit.redirect(question.back))
+    visit.once(console.unblock(image.to_owned())).await?;
+    Ok(visit.finish(question.back, "unblocked"))
 }

@@ -18,7 +18,7 @@ pub(super) struct Question<'a> {
     pub(super) is_typed: bool,
     /// The name, label and initial value of a whole number that the action needs.
     pub(super) number: Option<(&'a str, &'a str, u16)>,
-    /// Where Cancel leads, relative to the UI's root.
+    /// Where Cancel leads if the origin is unknown, relative to the UI's root.
     pub(super) back: &'a str,
 }
 
@@ -27,6 +27,7 @@ pub(super) struct Question<'a> {
 struct ConfirmPage<'a> {
     layout: Layout,
     question: &'a Question<'a>,
+    number: Option<(&'a str, &'a str, String)>,
     is_mismatch: bool,
 }
 
@@ -38,8 +39,13 @@ impl Question<'_> {
     pub(super) fn ask(&self, visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
         let is_mismatch = visit.is_post();
         let page = render(&ConfirmPage {
-            layout: visit.layout(self.action),
+            layout: visit.form_layout(self.action, self.back),
             question: self,
+            number: self.number.map(|(name, label, value)| {
+                let typed = visit.mistake.as_ref().map_or(&visit.form, |it| &it.input);
+                let value = typed.get(name).map_or(value.to_string(), str::to_owned);
+                (name, label, value)
+            }),
             is_mismatch,
         })?;
         Ok(if is_mismatch {

@@ -32,13 +32,14 @@ pub(super) async fn serve(visit: &Visit<'_>, source: &str) -> Result<HttpRespons
     };
     let (mut feedback, mut copied) = (Feedback::none(visit), None);
     if visit.is_post() {
-        match copy(visit, &source).await {
-            Ok(result) => copied = Some(result),
+        match visit.once(copy(visit, &source)).await {
+            Ok(None) => return Ok(visit.finish(&format!("r/{source}"), "copied")),
+            Ok(result) => copied = result,
             Err(failure) => feedback = Feedback::failed(visit, &failure),
         }
     }
     feedback.render(&CopyPage {
-        layout: visit.layout("Copy image"),
+        layout: visit.form_layout("Copy image", &format!("r/{source}")),
         feedback: &feedback,
         source: &source,
         digest: digest.to_string(),

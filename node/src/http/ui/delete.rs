@@ -11,7 +11,7 @@ use super::{Visit, WebError, undo};
 use crate::base::error::with_causes;
 use crate::base::task::spawn_local;
 use crate::config::Action;
-use crate::content::image_deletion::Version;
+use crate::content::image_deletion::{Version, run_of};
 use crate::content::in_use::visible;
 use crate::content::registry::repositories::Deletion;
 use crate::maintenance::space::Return;
@@ -57,8 +57,9 @@ pub(super) async fn tag(
     if !question.is_confirmed(visit) {
         return question.ask(visit);
     }
-    visit.shared.registry.delete_manifest(name, tag).await?;
-    Ok(visit.redirect(&undo::after_tag(name, tag)))
+    let deletion = async { Ok(visit.shared.registry.delete_manifest(name, tag).await?) };
+    visit.once(deletion).await?;
+    Ok(undo::after_tag(visit, name, tag))
 }
 
 pub(super) async fn images<'d>(
@@ -66,15 +67,29 @@ pub(super) async fn images<'d>(
     name: &RepositoryName,
     digests: impl IntoIterator<Item = &'d str>,
 ) -> Result<HttpResponse, WebError> {
-    let (metadata, editor) = (&visit.web.metadata, visit.editor()?);
+    visit.editor()?;
     let versions = digests
         .into_iter()
         .map(|it| it.parse().map(Version::Digest));
     let versions: Vec<_> = versions.collect::<Result<_, _>>()?;
     if versions.is_empty() {
-        return Ok(visit.redirect(&format!("r/{name}?selected=none")));
+        return Ok(visit.report_on(&format!("r/{name}"), "selected=none"));
     }
-    let plan = editor.plan_deletion(name, &versions).await?;
+    if let Some(page) = visit.once(delete_images(visit, name, &versions)).await? {
+        return Ok(page);
+    }
+    let digest = visit.earlier_entry().await?.unwrap_or_default().digest;
+    let run = run_of(&visit.web.metadata, name.as_str(), &digest).await?;
+    Ok(undo::after_images(visit, name, run.unwrap_or_default()))
+}
+
+async fn delete_images(
+    visit: &Visit<'_>,
+    name: &RepositoryName,
+    versions: &[Version],
+) -> Result<HttpResponse, WebError> {
+    let metadata = &visit.web.metadata;
+    let plan = visit.editor()?.plan_deletion(name, versions).await?;
 
     let space = Return::of_images(&metadata.settings().await?, plan.is_in_use());
     let (mut details, mut warnings) = (Vec::new(), Vec::new());
@@ -116,7 +131,7 @@ pub(super) async fn images<'d>(
     }
     let access = visit.shared.registry.policy().write_access()?;
     let run = plan.execute(access, metadata).await?;
-    Ok(visit.redirect(&undo::after_images(name, run)))
+    Ok(undo::after_images(visit, name, run))
 }
 
 fn in_use(what: &str, (source, image): &(String, InUseImage)) -> String {
@@ -175,9 +190,21 @@ pub(super) async fn repository(
     if !question.is_confirmed(visit) {
         return question.ask(visit);
     }
+    let at_ms = match visit.once(delete_repository(visit, &name)).await? {
+        Some(at_ms) => at_ms,
+        None => visit.earlier_entry().await?.map(|event| event.at_ms),
+    };
+    Ok(undo::after_repository(visit, &name, at_ms))
+}
+
+/// Returns the time under which the trash has the deletion.
+async fn delete_repository(
+    visit: &Visit<'_>,
+    name: &RepositoryName,
+) -> Result<Option<u64>, WebError> {
     let access = visit.shared.registry.policy().write_access()?;
     let metadata = &visit.web.metadata;
-    let earlier = undo::last_deletion(metadata, &name).await?;
+    let earlier = undo::last_deletion(metadata, name).await?;
     let deletion = Deletion::begin(access, metadata.clone(), name.clone(), false).await?;
     spawn_local(RequestContext::current().scope(async move {
         if let Err(error) = deletion.finish(|_| ()).await {
@@ -188,7 +215,6 @@ pub(super) async fn repository(
         }
     }));
     // An empty repository leaves nothing in the trash.
-    let latest = undo::last_deletion(metadata, &name).await?;
-    let at_ms = latest.filter(|_| latest != earlier);
-    Ok(visit.redirect(&undo::after_repository(&name, at_ms)))
+    let latest = undo::last_deletion(metadata, name).await?;
+    Ok(latest.filter(|_| latest != earlier))
 }

@@ -69,7 +69,7 @@ pub(super) async fn edit(
         Err(error) => (Feedback::failed(visit, &error.into()), None),
     };
     if feedback.is_done() && !is_preview {
-        return Ok(visit.redirect(&format!("r/{name}?tab=description")));
+        return Ok(visit.report_on(&format!("r/{name}?tab=description"), "done=described"));
     }
     let stored = descriptions::get(metadata, principal, name).await?;
     feedback.render(&EditorPage {

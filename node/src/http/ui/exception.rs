@@ -1,11 +1,11 @@
-//! Adds an exception for a finding to the rules that deny it.
+//! Adds an exception for a finding to the rules that deny it, or changes or removes it.
 
 use std::collections::BTreeSet;
 
 use actix_web::HttpResponse;
 use askama::Template;
 use roadstead_cluster::unix_ms;
-use roadstead_proto::rpc::policy::Policy;
+use roadstead_proto::rpc::policy::{Allowance, Policy};
 use roadstead_proto::rpc::resources::Kind;
 use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::{Reference, RepositoryName};
@@ -13,7 +13,7 @@ use roadstead_proto::{Reference, RepositoryName};
 use super::feedback::{Changed, Feedback};
 use super::{Layout, Visit, WebError};
 use crate::config::policy_document::{self, show_expiry};
-use crate::content::gate_rules::{Rule, excuse};
+use crate::content::gate_rules::{Exception, Rule, excuse, withdraw};
 use crate::http::web::console::Console;
 use crate::manage::resources::{Operation, allows};
 use crate::supply_chain::gate::Ruling;
@@ -28,14 +28,15 @@ const SUGGESTED_DAYS: u64 = 30;
 struct ExceptionPage<'a> {
     layout: Layout,
     feedback: &'a Feedback<'a>,
-    name: &'a str,
     id: &'a str,
-    back: &'a str,
     /// The rules that get the exception, and those that keep denying the finding.
     changed: Vec<String>,
     unchanged: Vec<String>,
     reason: &'a str,
     until: String,
+    /// The value and the label of each scope. The first is selected.
+    scopes: Vec<(&'static str, String)>,
+    is_new: bool,
 }
 
 /// What a page shows beside a finding that a rule counts.
@@ -102,42 +103,104 @@ pub(super) async fn serve(
         Reference::Digest(_) => '@',
     };
     let back = format!("r/{name}{separator}{reference}?tab=vulnerabilities");
-    let feedback = Feedback::of(visit, save(visit, name, ruling)).await?;
+    let current = current(visit, ruling);
+    let feedback = Feedback::of(visit, save(visit, name, ruling, current)).await?;
     if feedback.is_done() {
-        return Ok(visit.redirect(&back));
+        let is_removal = feedback.is_action("remove");
+        return Ok(visit.finish(&back, if is_removal { "unexcused" } else { "excused" }));
     }
+    let title = current.map_or("Add an exception", |_| "Change the exception");
     let suggested = (unix_ms() / DAY_MS + SUGGESTED_DAYS + 1) * DAY_MS;
     feedback.render(&ExceptionPage {
-        layout: visit.layout("Add an exception"),
+        layout: visit.form_layout(title, &back),
         feedback: &feedback,
-        name: name.as_str(),
         id: &ruling.finding.id,
-        back: &back,
         changed,
         unchanged,
-        reason: ruling.excused_by().map_or("", |it| it.reason.as_str()),
-        until: show_expiry(suggested).unwrap_or_default(),
+        reason: current.map_or("", |it| it.reason.as_str()),
+        until: last_day(current.map_or(suggested, |it| it.expires_at_unix_ms)),
+        scopes: scopes(name, current),
+        is_new: current.is_none(),
     })
 }
 
-/// Changes each policy that the visitor may change. The image's page then shows the result, so the
-/// warnings about the rest of a policy are left to its editor.
-async fn save(visit: &Visit<'_>, name: &RepositoryName, ruling: &Ruling) -> Changed {
+/// Returns the exception that the form edits: the first to end of those that the visitor may change.
+fn current<'a>(visit: &Visit<'_>, ruling: &'a Ruling) -> Option<&'a Exception> {
+    let rules = ruling
+        .rules
+        .iter()
+        .filter(|(rule, _)| may_edit(visit, rule));
+    let entries = rules.filter_map(|(_, exception)| exception.as_ref());
+    let entries = entries.filter(|exception| !exception.is_grace);
+    entries.min_by_key(|exception| exception.expires_at_unix_ms)
+}
+
+/// Omits the time of day that a file may have given.
+fn last_day(expires_at_unix_ms: u64) -> String {
+    format!(
+        "{:.10}",
+        show_expiry(expires_at_unix_ms).unwrap_or_default()
+    )
+}
+
+fn scopes(name: &RepositoryName, current: Option<&Exception>) -> Vec<(&'static str, String)> {
+    let own = ("", name.to_string());
+    let all = ("rule", "Every repository of these rules".to_owned());
+    match current.map(|exception| exception.repositories.as_slice()) {
+        Some([]) => vec![all, own],
+        Some(patterns) if patterns != [name.as_str()] => {
+            vec![("current", patterns.join(", ")), own, all]
+        }
+        _ => vec![own, all],
+    }
+}
+
+/// Returns the entry that the form describes.
+fn read_entry(
+    visit: &Visit<'_>,
+    ruling: &Ruling,
+    current: Option<&Exception>,
+) -> Result<Allowance, WebError> {
     let invalid = |message: &str| WebError::BadRequest(message.to_owned());
     let (until, reason) = (visit.field("until"), visit.field("reason"));
-    let entry = policy_document::exception(&ruling.finding.id, until, reason);
-    let entry = entry.map_err(WebError::BadRequest)?;
+    let id = current.map_or(&ruling.finding.id, |exception| &exception.id);
+    let mut entry = policy_document::exception(id, until, reason).map_err(WebError::BadRequest)?;
+    if let Some(current) = current.filter(|it| last_day(it.expires_at_unix_ms) == until) {
+        entry.expires_at_unix_ms = current.expires_at_unix_ms;
+    }
     if entry.reason.is_empty() {
         return Err(invalid("give a reason"));
     }
     if entry.expires_at_unix_ms <= unix_ms() {
         return Err(invalid("the last day is in the past"));
     }
-    let scope = match visit.field("scope") {
-        "rule" => Vec::new(),
+    Ok(entry)
+}
+
+/// Changes each policy that the visitor may change. The image's page then shows the result, so the
+/// warnings about the rest of a policy are left to its editor.
+async fn save(
+    visit: &Visit<'_>,
+    name: &RepositoryName,
+    ruling: &Ruling,
+    current: Option<&Exception>,
+) -> Changed {
+    let entry = match visit.field("action") {
+        "remove" => None,
+        _ => Some(read_entry(visit, ruling, current)?),
+    };
+    let scope = match (visit.field("scope"), current) {
+        ("rule", _) => Vec::new(),
+        ("current", Some(current)) => current.repositories.clone(),
         _ => vec![name.to_string()],
     };
-    let add = |policy: &mut Policy| excuse(policy, name.as_str(), &ruling.finding, &scope, &entry);
+    let edit = |policy: &mut Policy| {
+        if let Some(current) = current {
+            withdraw(policy, name.as_str(), current);
+        }
+        let mut entry = entry.iter();
+        entry.try_for_each(|entry| excuse(policy, name.as_str(), &ruling.finding, &scope, entry))
+    };
     let rules = ruling
         .rules
         .iter()
@@ -148,7 +211,7 @@ async fn save(visit: &Visit<'_>, name: &RepositoryName, ruling: &Ruling) -> Chan
         let Some(project) = project else {
             let console = Console::open(visit.shared, visit.web, principal)?;
             let (mut policy, _) = console.policy().await?;
-            add(&mut policy)?;
+            edit(&mut policy)?;
             console.apply_policy(policy).await?;
             continue;
         };
@@ -157,7 +220,7 @@ async fn save(visit: &Visit<'_>, name: &RepositoryName, ruling: &Ruling) -> Chan
         let Some(Spec::Project(mut document)) = stored.resource.and_then(|it| it.spec) else {
             return Err(WebError::NotFound);
         };
-        add(document.policy.get_or_insert_default())?;
+        edit(document.policy.get_or_insert_default())?;
         let document = Spec::Project(document);
         visit.put(project, document, stored.version).await?;
     }

@@ -36,7 +36,7 @@ impl<'a> Feedback<'a> {
         }
     }
 
-    /// Makes the change if the request is a POST.
+    /// Makes the change once, if the request is a POST.
     pub(super) async fn of(
         visit: &'a Visit<'a>,
         change: impl Future<Output = Changed>,
@@ -46,9 +46,13 @@ impl<'a> Feedback<'a> {
             return Ok(none);
         }
         visit.editor()?;
-        match Box::pin(change).await {
+        match visit.once(change).await {
             Ok(warnings) => Ok(Self {
-                warnings: warnings.iter().map(|it| format::sentence(it)).collect(),
+                warnings: warnings
+                    .iter()
+                    .flatten()
+                    .map(|it| format::sentence(it))
+                    .collect(),
                 ..none
             }),
             Err(failure) => Ok(Self::failed(visit, &failure)),
@@ -90,7 +94,7 @@ impl<'a> Feedback<'a> {
 
     pub(super) fn is_saved(&self) -> bool {
         !self.warnings.is_empty()
-            || !self.visit.is_post() && self.visit.query.text("saved") == "true"
+            || self.visit.request.method().is_safe() && self.visit.query.text("saved") == "true"
     }
 
     /// Returns whether someone else changed what the form edits.
@@ -188,8 +192,7 @@ impl Visit<'_> {
 
     /// Redirects to a page that reports the deletion of a resource.
     pub(super) fn redirect_after_removal(&self, kind: Kind, path: &str) -> HttpResponse {
-        let separator = if path.contains('?') { '&' } else { '?' };
-        self.redirect(&format!("{path}{separator}removed={}", format::noun(kind)))
+        self.report_on(path, &format!("removed={}", format::noun(kind)))
     }
 
     /// Deletes the resource that a question names, after showing what else that changes.
@@ -205,14 +208,18 @@ impl Visit<'_> {
             version: None,
             dry_run: !is_confirmed,
         };
-        let plan = self
-            .web
-            .resources
-            .delete(self.principal()?, request)
-            .await?;
+        let deletion = async {
+            Ok(self
+                .web
+                .resources
+                .delete(self.principal()?, request)
+                .await?)
+        };
         if is_confirmed {
+            self.once(deletion).await?;
             return Ok(self.redirect_after_removal(kind, question.back));
         }
+        let plan = Box::pin(deletion).await?;
         question.warnings = plan
             .warnings
             .iter()

@@ -38,6 +38,17 @@ pub(super) struct Control {
     pub(super) value: String,
 }
 
+impl Control {
+    /// Returns whether a file has set a value that is none of the choices.
+    pub(super) fn is_unlisted(&self) -> bool {
+        let Input::Choice(choices) = self.field.input else {
+            return false;
+        };
+        let mut values = choices.iter().map(|(value, _)| value);
+        !self.value.is_empty() && !values.any(|value| value.eq_ignore_ascii_case(&self.value))
+    }
+}
+
 impl Field {
     pub(super) const fn new(key: &'static str, label: &'static str, input: Input) -> Self {
         Self {
@@ -130,6 +141,8 @@ pub(super) fn read(
             _ if text.is_empty() && field.is_required => {
                 return Err(WebError::BadRequest(format!("fill in “{label}”")));
             }
+            // What the form shows may be less exact than what is stored.
+            _ if text == field.text(document) => continue,
             _ if text.is_empty() => Value::Null,
             Input::Text | Input::Period | Input::Url | Input::Choice(_) => json!(text),
             // Browsers change line ends, which is no edit.

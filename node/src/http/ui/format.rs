@@ -117,10 +117,13 @@ pub(super) fn moment(unix_ms: u64) -> Option<Moment> {
     })
 }
 
-/// Turns an error message into a sentence.
+/// Turns an error message into a sentence. A name at its start keeps its case.
 pub(super) fn sentence(message: &str) -> String {
     let mut text = format!("{}.", message.trim_end_matches('.'));
-    if let Some(first) = text.get_mut(..1) {
+    let word = text.split(' ').next().unwrap_or_default();
+    let word = word.trim_end_matches([',', '.']);
+    let is_word = word.chars().all(|it| it.is_ascii_alphabetic());
+    if let Some(first) = text.get_mut(..1).filter(|_| is_word) {
         first.make_ascii_uppercase();
     }
     text

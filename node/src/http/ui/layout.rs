@@ -5,7 +5,7 @@ use roadstead_cluster::scans;
 use url::form_urlencoded::Serializer;
 use url::{Position, Url};
 
-use super::Visit;
+use super::{Visit, origin};
 use crate::auth::Principal;
 use crate::config::Role;
 use crate::http::request::Query;
@@ -14,7 +14,7 @@ use crate::http::web::console::Condition;
 use crate::manage::browse::{Kind, Listing, Summary};
 
 /// The parameters that links to the same page keep. A cursor is never kept.
-const KEPT: [&str; 18] = [
+pub(super) const KEPT: [&str; 18] = [
     "q",
     "sort",
     "order",
@@ -45,6 +45,13 @@ pub(super) struct Layout {
     /// The registry's host and port, as registry clients write it.
     pub(super) host: String,
     pub(super) csrf: String,
+    pub(super) nonce: String,
+    /// The page to which this one's forms return.
+    pub(super) origin: String,
+    /// Why a form or a search of this page was refused.
+    pub(super) mistake: Option<String>,
+    /// The fields of that form.
+    input: Option<Query>,
     pub(super) user: Option<String>,
     /// The sign-in URL, for an anonymous client.
     pub(super) login: Option<String>,
@@ -87,7 +94,7 @@ impl Visit<'_> {
         }
         Layout {
             errors,
-            is_get: !self.is_post(),
+            is_get: request.method().is_safe(),
             is_local_http: url.as_ref().is_ok_and(|url| {
                 url.scheme() == "http" && matches!(url.host_str(), Some("localhost" | "127.0.0.1"))
             }),
@@ -97,6 +104,10 @@ impl Visit<'_> {
             path: self.path.to_owned(),
             host: host.to_owned(),
             csrf: session::csrf_token(shared, request),
+            nonce: self.new_nonce().unwrap_or_default(),
+            origin: origin::place(self.path, &self.query),
+            mistake: self.mistake.as_ref().map(|it| it.message.clone()),
+            input: self.mistake.as_ref().map(|it| it.input.clone()),
             user: self.user().map(str::to_owned),
             login: offers_login.then(|| session::login_url(shared, request)),
             is_signed_in: session::is_signed_in(request),
@@ -110,7 +121,19 @@ impl Visit<'_> {
             ),
             has_trash: !self.offers_sign_in(),
             has_projects: has_standing,
-            query: Query::of(request),
+            // A refused search is shown without its parameters, but its fields keep them.
+            query: match request.method().is_safe() {
+                true => Query::of(request),
+                false => self.query.clone(),
+            },
+        }
+    }
+
+    /// For a page that is only a form. It returns to the page that led to it, or else to `back`.
+    pub(super) fn form_layout(&self, title: &str, back: &str) -> Layout {
+        Layout {
+            origin: self.origin_or(back),
+            ..self.layout(title)
         }
     }
 }
@@ -118,6 +141,17 @@ impl Visit<'_> {
 impl Layout {
     pub(super) fn parameter(&self, name: &str) -> &str {
         self.query.text(name)
+    }
+
+    /// Returns what the user entered in a form that was refused, or else `initial`.
+    pub(super) fn entered<'s>(&'s self, name: &str, initial: &'s str) -> &'s str {
+        let entered = self.input.as_ref().and_then(|form| form.get(name));
+        entered.unwrap_or(initial)
+    }
+
+    /// Returns the result of the form that has led to this page.
+    pub(super) fn done(&self) -> Option<&'static str> {
+        origin::notice(self.parameter("done")).filter(|_| self.is_get)
     }
 
     /// Returns the kind of resource whose deletion has led to this page.

@@ -123,7 +123,9 @@ pub(super) async fn search(visit: &Visit<'_>) -> Result<HttpResponse, WebError> 
     let layout = visit.layout("Search");
     let mut listing = visit.query.paging().listing(Sort::SEARCH)?;
     listing.text = visit.without_host(&listing.text).to_owned();
-    if listing.text.is_empty() {
+    if visit.mistake.is_some() {
+        return Box::pin(repositories(visit)).await;
+    } else if listing.text.is_empty() {
         return Ok(visit.redirect(""));
     }
     let (browser, principal) = (&visit.web.browser, visit.principal()?);

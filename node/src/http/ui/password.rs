@@ -8,6 +8,8 @@ use super::feedback::Feedback;
 use super::layout::Layout;
 use super::{Visit, WebError};
 
+const CHANGED: &str = "login?done=password";
+
 #[derive(Template)]
 #[template(path = "password.html")]
 struct PasswordPage<'a> {
@@ -16,12 +18,20 @@ struct PasswordPage<'a> {
 }
 
 pub(super) async fn serve(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
+    // The change ends the session that submitted it.
+    if visit.earlier_entry().await?.is_some() {
+        return Ok(visit.redirect(CHANGED));
+    }
     visit.editor()?;
     let change = async {
         let [current, password, repeated] = ["current", "password", "repeated"]
             .map(|it| visit.form.get(it).unwrap_or_default().to_owned());
         if password != repeated {
             return Err(WebError::BadRequest("the new passwords differ".to_owned()));
+        }
+        if password == current {
+            let message = "the new password is the same as the current one; nothing was changed";
+            return Err(WebError::BadRequest(message.to_owned()));
         }
         let client = visit.shared.guard.client(visit.request);
         visit
@@ -37,7 +47,7 @@ pub(super) async fn serve(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
     };
     let feedback = Feedback::of(visit, change).await?;
     if feedback.is_done() {
-        return Ok(visit.redirect("login"));
+        return Ok(visit.redirect(CHANGED));
     }
     feedback.render(&PasswordPage {
         layout: visit.layout("Change password"),

@@ -84,6 +84,18 @@ struct SettingsPage<'a> {
 }
 
 pub(super) async fn serve(visit: &Visit<'_>, name: &str) -> Result<HttpResponse, WebError> {
+    let page = Box::pin(serve_tab(visit, name)).await;
+    // The first submission of a form may have ended the client's access to the project.
+    if page.is_err() && visit.earlier_entry().await?.is_some() {
+        return Ok(match visit.query.text("delete") {
+            "true" => visit.redirect_after_removal(Kind::Project, "projects"),
+            _ => visit.redirect("projects?saved=true"),
+        });
+    }
+    page
+}
+
+async fn serve_tab(visit: &Visit<'_>, name: &str) -> Result<HttpResponse, WebError> {
     let (principal, tab) = (visit.principal()?, visit.query.text("tab"));
     let found = TABS.iter().find(|it| it.0 == tab);
     let (.., operation) = *found.ok_or(WebError::NotFound)?;
@@ -177,10 +189,10 @@ impl Frame<'_> {
 
     /// Redirects after a change, which may have ended the client's own access.
     async fn saved(&self) -> HttpResponse {
-        self.visit.redirect(&match self.load().await {
-            Ok(_) => format!("{}&saved=true", self.path()),
-            Err(_) => "projects?saved=true".to_owned(),
-        })
+        match self.load().await {
+            Ok(_) => self.visit.report_on(&self.path(), "saved=true"),
+            Err(_) => self.visit.redirect("projects?saved=true"),
+        }
     }
 }
 
@@ -246,7 +258,9 @@ pub(super) fn read_settings(visit: &Visit<'_>, project: &mut Project) -> Result<
     visit
         .field("description")
         .clone_into(&mut project.description);
-    if visit.form.get("quota").is_some() {
+    // The form may show a rounded size.
+    let shown = project.quota.map(show_size).unwrap_or_default();
+    if visit.form.get("quota").is_some_and(|quota| quota != shown) {
         let not_a_size = || invalid("the quota must be a number with a unit, such as 500GiB");
         let size = present(visit.field("quota")).map(|it| parse_size(it).ok_or_else(not_a_size));
         project.quota = size.transpose()?;

@@ -30,7 +30,7 @@ pub(super) async fn serve(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
     let principal = visit.principal()?;
     let feedback = Feedback::of(visit, create(visit)).await?;
     if feedback.is_done() {
-        return Ok(visit.redirect(&format!("p/{}", visit.field("name"))));
+        return Ok(visit.redirect(&format!("p/{}?done=project", visit.field("name"))));
     }
     feedback.render(&ProjectsPage {
         layout: visit.layout("Projects"),

@@ -5,32 +5,71 @@ use std::num::NonZeroU16;
 use actix_web::HttpResponse;
 use askama::Template;
 use roadstead_cluster::metadata::limits::{ROBOT_ACTIONS_MAX, ROBOT_GRANTS_MAX};
+use roadstead_cluster::{read, unix_ms};
 use roadstead_proto::rpc::admin::{CreateRobotRequest, RobotCredential, RobotGrant};
+use roadstead_proto::rpc::state::Robot;
 
 use super::confirm::Question;
 use super::{Layout, Visit, WebError, render};
+use crate::auth::robots::Secret;
+use crate::config::ROBOT_PREFIX;
+use crate::manage::resources::robots::account_name;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
+/// The lifetimes that forms suggest, in days.
+pub(super) const USUAL_DAYS: [u64; 4] = [7, 30, 90, 365];
+
 #[derive(Template)]
 #[template(path = "secret.html")]
-struct SecretPage<'a> {
+struct SecretPage {
     layout: Layout,
-    credential: RobotCredential,
-    back: &'a str,
+    username: String,
+    secret: String,
+    robot: Robot,
 }
 
-pub(super) fn show_secret(
+async fn stored(visit: &Visit<'_>, name: &str) -> Result<Robot, WebError> {
+    let metadata = &visit.web.metadata;
+    let row = metadata.read(|view| read::robot(view, account_name(name)));
+    Ok(row.await?.unwrap_or_default())
+}
+
+/// Gives a robot a secret once, and shows it for as long as the robot has it.
+pub(super) async fn issue(
     visit: &Visit<'_>,
     title: &str,
-    credential: RobotCredential,
+    name: &str,
     back: &str,
+    work: impl Future<Output = Result<RobotCredential, WebError>>,
 ) -> Result<HttpResponse, WebError> {
+    let issued = visit.once(work).await;
+    let robot = stored(visit, name).await?;
+    let secret = match (Secret::recall(&robot), issued) {
+        (Some(secret), _) => secret.text,
+        (None, issued) => match issued? {
+            Some(credential) => credential.secret,
+            None => return Ok(visit.report_on(back, "done=superseded")),
+        },
+    };
     render(&SecretPage {
-        layout: visit.layout(title),
-        credential,
-        back,
+        layout: visit.form_layout(title, back),
+        username: format!("{ROBOT_PREFIX}{}", account_name(name)),
+        secret,
+        robot,
     })
+}
+
+/// Returns the days that a renewal suggests: the lifetime that the credential was given, and no less
+/// than it has left. Earlier renewals lengthen the time since its creation, so that is rounded down.
+pub(super) fn renewal_days(created_ms: u64, expires_ms: u64, now_ms: u64) -> u64 {
+    let span = expires_ms
+        .saturating_sub(created_ms)
+        .saturating_add(DAY_MS / 2)
+        / DAY_MS;
+    let usual = USUAL_DAYS.into_iter().rfind(|days| *days <= span);
+    let left = expires_ms.saturating_sub(now_ms).saturating_add(DAY_MS / 2) / DAY_MS;
+    usual.unwrap_or(span).max(left).max(1)
 }
 
 /// Reads the form of `robot_list.html`.
@@ -101,18 +140,45 @@ pub(super) async fn renew(
     name: &str,
     back: &str,
 ) -> Result<HttpResponse, WebError> {
+    let (resources, principal) = (&visit.web.resources, visit.principal()?);
+    let robot = resources.managed(principal, account_name(name)).await?;
+    let days = renewal_days(
+        robot.created_at_unix_ms,
+        robot.expires_at_unix_ms,
+        unix_ms(),
+    );
     let question = Question {
         consequence: "The secret stays the same, so no client needs a change.",
-        number: Some(("days", "Lifetime in days from now", 90)),
+        number: Some((
+            "days",
+            "Lifetime in days from now",
+            days.try_into().unwrap_or(u16::MAX),
+        )),
         ..question("Renew account", name, back)
     };
     if !question.is_confirmed(visit) {
         return question.ask(visit);
     }
-    visit
-        .web
-        .resources
-        .renew_robot(visit.principal()?, name, Some(lifetime_ms(visit)?))
-        .await?;
-    Ok(visit.redirect(back))
+    let lifetime_ms = Some(lifetime_ms(visit)?);
+    let renewal = async { Ok(resources.renew_robot(principal, name, lifetime_ms).await?) };
+    visit.once(renewal).await?;
+    Ok(visit.report_on(back, "done=renewed"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_renewal_suggests_the_lifetime_that_was_given() {
+        for (expires, now, days) in [
+            (7, 6, 7),
+            (13, 12, 7),
+            (2, 5, 2),
+            (365, 360, 365),
+            (730, 30, 700),
+        ] {
+            assert_eq!(renewal_days(0, expires * DAY_MS, now * DAY_MS), days);
+        }
+    }
 }

@@ -2,7 +2,7 @@
 
 use actix_web::HttpResponse;
 use roadstead_cluster::read;
-use roadstead_proto::{Digest, Reference, RepositoryName};
+use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 
 use super::confirm::Question;
 use super::format::DigestText;
@@ -25,6 +25,20 @@ pub(super) async fn serve(visit: &Visit<'_>, target: &str) -> Result<HttpRespons
     let digest = |key: &str| visit.query.text(key).parse::<Digest>();
     let from = digest("from").map_err(RegistryError::from)?;
     let to = digest("to").map_err(RegistryError::from)?;
+    let history = format!("r/{name}:{tag}?tab=history");
+    let asked = visit.once(roll_back(visit, &name, &tag, [&from, &to], &history));
+    let question = asked.await?.flatten();
+    Ok(question.unwrap_or_else(|| visit.report_on(&history, &format!("restored={to}"))))
+}
+
+/// Returns the question instead, unless the user has confirmed it.
+async fn roll_back(
+    visit: &Visit<'_>,
+    name: &RepositoryName,
+    tag: &Tag,
+    [from, to]: [&Digest; 2],
+    back: &str,
+) -> Result<Option<HttpResponse>, WebError> {
     let (metadata, subject) = (&visit.web.metadata, format!("{name}:{tag}"));
     let current = metadata.read(|view| read::tag(view, name.as_str(), tag.as_str()));
     if current.await?.is_none_or(|row| row.digest != from.as_str()) {
@@ -32,8 +46,8 @@ pub(super) async fn serve(visit: &Visit<'_>, target: &str) -> Result<HttpRespons
             "the tag {subject} has changed since you opened its history, so it was not rolled back"
         )));
     }
-    check_whole(visit, &name, &to).await?;
-    let refusal = Box::pin(visit.shared.gate.why_stopped(&name, &to)).await?;
+    check_whole(visit, name, to).await?;
+    let refusal = Box::pin(visit.shared.gate.why_stopped(name, to)).await?;
     let question = Question {
         action: "Roll back tag",
         subject: &subject,
@@ -43,15 +57,15 @@ pub(super) async fn serve(visit: &Visit<'_>, target: &str) -> Result<HttpRespons
         ],
         consequence: "Clients that pull this tag get the earlier image. This counts as a push, so webhooks and replication follow it. It does not delete the current image.",
         warnings: Vec::from_iter(refusal.map(|reason| format!("pulls would be {reason}"))),
-        back: &format!("r/{subject}?tab=history"),
+        back,
         ..Question::default()
     };
     if !question.is_confirmed(visit) {
-        return question.ask(visit);
+        return question.ask(visit).map(Some);
     }
     let access = visit.shared.registry.policy().write_access()?;
-    match audit::restore_tag(access, metadata, &name, &tag, to.as_str()).await {
-        Ok(()) => Ok(visit.redirect(&format!("{}&restored={to}", question.back))),
+    match audit::restore_tag(access, metadata, name, tag, to.as_str()).await {
+        Ok(()) => Ok(None),
         Err(RegistryError::ManifestBlobsUnknown(_)) => Err(WebError::Conflict(
             "the earlier image has damaged layers; push it again to repair it".to_owned(),
         )),

@@ -29,6 +29,7 @@ struct Page {
     has_passwords: bool,
     provider: Option<String>,
     next: String,
+    username: String,
     error: String,
 }
 
@@ -87,8 +88,8 @@ impl Attempt<'_> {
     async fn check_password(self) -> Result<HttpResponse, WebError> {
         let visit = self.visit;
         let credentials = Credentials::basic(
-            visit.field("username").trim(),
-            visit.field("password").as_bytes(),
+            visit.field("username"),
+            visit.form.get("password").unwrap_or_default().as_bytes(),
         );
         let Credentials::Basic { user, password } = &credentials else {
             return self.refuse(&credentials, AuthError::InvalidCredentials);
@@ -213,6 +214,7 @@ impl Attempt<'_> {
             has_passwords: users.has_passwords(),
             provider: users.oidc.as_ref().map(|oidc| oidc.display_name.clone()),
             next: self.next.clone(),
+            username: self.visit.field("username").to_owned(),
             error: error.to_owned(),
         };
         Ok(with_status(status, render(&page)?))

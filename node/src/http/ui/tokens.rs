@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use actix_web::HttpResponse;
 use askama::Template;
+use roadstead_cluster::unix_ms;
 use roadstead_proto::rpc::resources::Kind;
 use roadstead_proto::rpc::state::{Credential, Grant};
 
+use super::robots::{USUAL_DAYS, renewal_days};
 use super::sign_in::current_session;
 use super::{Layout, Visit, WebError, render};
-use crate::auth::accounts::is_expired;
+use crate::auth::accounts::{Accounts, Holder, is_expired};
 use crate::auth::limits::TOKEN_DESCRIPTION_CHARS_MAX;
 use crate::auth::robots::show_grant;
 use crate::base::format::duration;
@@ -33,11 +35,23 @@ struct Page {
     has_password: bool,
 }
 
+impl Page {
+    /// Returns whether the form selects a lifetime: that of a refused form, or else the second.
+    fn is_chosen(&self, position: usize, seconds: u64) -> bool {
+        match self.layout.entered("lifetime", "").parse::<u64>() {
+            Ok(entered) => entered == seconds,
+            Err(_) => position == 2,
+        }
+    }
+}
+
 struct Row {
     is_expired: bool,
     is_expiring: bool,
     last_used: Option<u64>,
     limits: Vec<String>,
+    /// The lifetime that a renewal gives it.
+    renewal: String,
     token: Credential,
 }
 
@@ -45,30 +59,32 @@ struct Row {
 pub(super) async fn serve(visit: &Visit<'_>, page: &str) -> Result<HttpResponse, WebError> {
     let accounts = session::accounts(visit.shared).ok_or(WebError::NotFound)?;
     let session = current_session(visit).ok_or(WebError::SignIn)?;
+    let (id, longest) = (
+        visit.field("id"),
+        accounts.users.personal_token_lifetime.as_secs(),
+    );
     let secret = match (page, visit.is_post()) {
         ("", false) => None,
-        ("", true) => {
-            let lifetime = Duration::from_secs(visit.field("lifetime").parse().unwrap_or(0));
-            Some(
-                accounts
-                    .create_token(
-                        &session,
-                        visit.field("description").trim(),
-                        lifetime,
-                        limits(visit),
-                    )
-                    .await?,
-            )
-        }
+        ("", true) => match Box::pin(create(visit, accounts, &session)).await? {
+            None => return Ok(visit.redirect("tokens?done=superseded")),
+            secret => secret,
+        },
         ("renew", true) => {
-            accounts
-                .renew_token(&session.user.name, visit.field("id"), None)
-                .await?;
-            return Ok(visit.redirect("tokens"));
+            let tokens = accounts.tokens(&session).await?;
+            let token = tokens.iter().find(|token| token.id == id);
+            let lifetime = token.map(|token| Duration::from_secs(renewal(token, longest)));
+            let work = async {
+                Ok(accounts
+                    .renew_token(&session.user.name, id, lifetime)
+                    .await?)
+            };
+            visit.once(work).await?;
+            return Ok(visit.redirect("tokens?done=renewed"));
         }
         ("revoke", true) => {
-            accounts.revoke_token(&session, visit.field("id")).await?;
-            return Ok(visit.redirect("tokens"));
+            let work = async { Ok(accounts.revoke_token(&session, id).await?) };
+            visit.once(work).await?;
+            return Ok(visit.redirect("tokens?done=revoked"));
         }
         _ => return Err(WebError::NotFound),
     };
@@ -78,6 +94,7 @@ pub(super) async fn serve(visit: &Visit<'_>, page: &str) -> Result<HttpResponse,
         is_expiring: is_expiring(token.expires_at_unix_ms, token.last_used_unix_ms),
         last_used: present(token.last_used_unix_ms),
         limits: token.limits.iter().map(show_grant).collect(),
+        renewal: duration(renewal(&token, longest).saturating_mul(1_000)),
         token,
     });
     let layout = visit.layout("Personal tokens");
@@ -93,9 +110,31 @@ pub(super) async fn serve(visit: &Visit<'_>, page: &str) -> Result<HttpResponse,
             .get(Kind::User, &session.user.name)
             .is_some(),
         secret,
-        lifetimes: lifetimes(accounts.users.personal_token_lifetime.as_secs()),
+        lifetimes: lifetimes(longest),
         description_max: TOKEN_DESCRIPTION_CHARS_MAX,
     })
+}
+
+/// Creates a token once. Returns its secret, unless it has been revoked since.
+async fn create(
+    visit: &Visit<'_>,
+    accounts: &Accounts,
+    session: &Holder,
+) -> Result<Option<String>, WebError> {
+    let lifetime = Duration::from_secs(visit.field("lifetime").parse().unwrap_or(0));
+    let token = accounts.create_token(session, visit.field("description"), lifetime, limits(visit));
+    let created = visit.once(async { Ok(token.await?) }).await?;
+    Ok(accounts.recall_token(session).await?.or(created))
+}
+
+/// Returns the lifetime that a renewal gives a token, in seconds.
+fn renewal(token: &Credential, longest: u64) -> u64 {
+    let days = renewal_days(
+        token.created_at_unix_ms,
+        token.expires_at_unix_ms,
+        unix_ms(),
+    );
+    days.saturating_mul(DAY_SECONDS).min(longest)
 }
 
 /// Returns the limits that the form asks for. Either field alone limits the token.
@@ -118,7 +157,7 @@ fn limits(visit: &Visit<'_>) -> Vec<Grant> {
 
 /// Returns the selectable token lifetimes in seconds, with their labels.
 fn lifetimes(longest: u64) -> Vec<(u64, String)> {
-    let usual = [7, 30, 90, 365].map(|days| days * DAY_SECONDS);
+    let usual = USUAL_DAYS.map(|days| days * DAY_SECONDS);
     usual
         .into_iter()
         .filter(|seconds| *seconds < longest)

@@ -9,7 +9,7 @@ use roadstead_proto::rpc::admin::{TrashProgress, TrashedItem};
 use super::confirm::Question;
 use super::delete::authorize;
 use super::format::{DigestText, Number};
-use super::{Layout, Visit, WebError, render, undo};
+use super::{Layout, Visit, WebError, origin, render, undo};
 use crate::config::Action;
 use crate::content::image_deletion::Target;
 use crate::content::registry::finish_deletion;
@@ -31,12 +31,12 @@ struct TrashPage<'a> {
 
 pub(super) async fn serve(visit: &Visit<'_>, path: &str) -> Result<HttpResponse, WebError> {
     match path.split_once('/') {
-        None if path.is_empty() && visit.is_post() => match visit.form.given("run") {
-            Some(run) => restore_run(visit, parse_run(run)?).await,
-            None => restore(visit, visit.field("restore").parse()?).await,
-        },
+        None if path.is_empty() && visit.is_post() => Box::pin(restore_once(visit)).await,
         None if path.is_empty() => list(visit, None).await,
-        Some(("purge", target)) => purge(visit, &target.parse()?).await,
+        Some(("purge", target)) => {
+            let page = visit.once(purge(visit, &target.parse()?)).await?;
+            Ok(page.unwrap_or_else(|| visit.report_on("trash", "done=purged")))
+        }
         _ => Err(WebError::NotFound),
     }
 }
@@ -73,12 +73,43 @@ fn parse_run(text: &str) -> Result<u64, WebError> {
     run.ok_or_else(|| WebError::BadRequest("the run is not a positive number".to_owned()))
 }
 
-async fn restore_run(visit: &Visit<'_>, run: u64) -> Result<HttpResponse, WebError> {
+/// Shows what an action did, on the trash page as the user left it.
+async fn report(
+    visit: &Visit<'_>,
+    outcome: (String, TrashProgress),
+) -> Result<HttpResponse, WebError> {
+    let query = match visit.origin().as_deref().map(origin::split) {
+        Some(("trash", query)) => query,
+        _ => visit.query.clone(),
+    };
+    list(&visit.at("trash", query), Some(outcome)).await
+}
+
+async fn restore_once(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
+    let work = async {
+        match visit.form.given("run") {
+            Some(run) => restore_run(visit, parse_run(run)?).await,
+            None => restore(visit, visit.field("restore").parse()?).await,
+        }
+    };
+    if let Some((done, totals)) = visit.once(work).await?
+        && visit.earlier_entry().await?.is_none()
+    {
+        // An Undo returns to its page, unless there is more to say than that it worked.
+        let is_undo = visit.origin().is_some_and(|it| !it.starts_with("trash"));
+        if !is_undo || totals.problem_count > 0 || !totals.warnings.is_empty() {
+            return report(visit, (done, totals)).await;
+        }
+    }
+    Ok(visit.finish("trash", "restored"))
+}
+
+async fn restore_run(visit: &Visit<'_>, run: u64) -> Result<(String, TrashProgress), WebError> {
     let totals = match visit.editor()?.restore_run(run).await {
         Err(WebError::Unknown(_)) => return Err(nothing_to_undo()),
         restored => restored?,
     };
-    list(visit, Some(("Restored".to_owned(), totals))).await
+    Ok(("Restored".to_owned(), totals))
 }
 
 fn nothing_to_undo() -> WebError {
@@ -105,13 +136,13 @@ async fn prepare_undo(
     Ok(())
 }
 
-async fn restore(visit: &Visit<'_>, target: Target) -> Result<HttpResponse, WebError> {
+async fn restore(visit: &Visit<'_>, target: Target) -> Result<(String, TrashProgress), WebError> {
     if let Some(at_ms) = visit.form.given("at") {
         prepare_undo(visit, &target.repository, at_ms).await?;
     }
     let done = format!("Restored from {target}");
     let totals = visit.editor()?.restore(target).await?;
-    list(visit, Some((done, totals))).await
+    Ok((done, totals))
 }
 
 /// No project role includes destroying the trash.
@@ -160,7 +191,7 @@ async fn purge(visit: &Visit<'_>, target: &Target) -> Result<HttpResponse, WebEr
                 .to_owned(),
         ];
     }
-    list(visit, Some((format!("Purged from {target}"), totals))).await
+    report(visit, (format!("Purged from {target}"), totals)).await
 }
 
 impl TrashPage<'_> {

@@ -3,6 +3,7 @@
 //! The page's address only names the deletion. The text and the button come from the trash, so an
 //! old or forged link offers nothing but what it says.
 
+use actix_web::HttpResponse;
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::trash::{self, Selection};
 use roadstead_cluster::{Metadata, read};
@@ -28,19 +29,28 @@ pub(super) struct Deleted {
 /// The text of a notice, and the fields that restore what it names.
 type Found = Option<(String, Vec<(&'static str, String)>)>;
 
-/// Returns the page that follows the deletion of a tag.
-pub(super) fn after_tag(name: &RepositoryName, tag: &Reference) -> String {
-    format!("r/{name}?deleted={name}:{tag}")
+/// Redirects to the page that follows the deletion of a tag.
+pub(super) fn after_tag(visit: &Visit<'_>, name: &RepositoryName, tag: &Reference) -> HttpResponse {
+    visit.report_on(&format!("r/{name}"), &format!("deleted={name}:{tag}"))
 }
 
-/// Returns the page that follows the deletion of images. `run` is 0 without a trash.
-pub(super) fn after_images(name: &RepositoryName, run: u64) -> String {
-    format!("r/{name}?deleted={name}&removal={run}")
+/// Redirects to the page that follows the deletion of images. `run` is 0 without a trash.
+pub(super) fn after_images(visit: &Visit<'_>, name: &RepositoryName, run: u64) -> HttpResponse {
+    visit.report_on(
+        &format!("r/{name}"),
+        &format!("deleted={name}&removal={run}"),
+    )
 }
 
-/// Returns the page that follows the deletion of a repository, which the trash may have at a time.
-pub(super) fn after_repository(name: &RepositoryName, at_ms: Option<u64>) -> String {
-    format!("?deleted={name}&at={}", at_ms.unwrap_or_default())
+/// Redirects to the page that follows the deletion of a repository, which the trash may have at a
+/// time.
+pub(super) fn after_repository(
+    visit: &Visit<'_>,
+    name: &RepositoryName,
+    at_ms: Option<u64>,
+) -> HttpResponse {
+    let at_ms = at_ms.unwrap_or_default();
+    visit.report_on("", &format!("deleted={name}&at={at_ms}"))
 }
 
 /// Returns the time of the deletion that restoring a repository would undo.

@@ -7,6 +7,8 @@ use actix_web::{HttpRequest, HttpResponse};
 use roadstead_cluster::RequestContext;
 use url::{Position, Url};
 
+use super::mistake::Mistake;
+use super::submission::Submission;
 use crate::auth::{AuthError, Principal};
 use crate::http::request::Query;
 use crate::http::web::content::Editor;
@@ -24,6 +26,10 @@ pub(super) struct Visit<'a> {
     pub(super) query: Query,
     /// The fields of a POST that passed the CSRF check.
     pub(super) form: Query,
+    pub(super) submission: Option<Submission>,
+    /// Why the request was refused, if this page is shown in its place.
+    pub(super) mistake: Option<Mistake>,
+    is_post: bool,
 }
 
 impl<'a> Visit<'a> {
@@ -41,6 +47,19 @@ impl<'a> Visit<'a> {
             principal: None,
             query: Query::of(request),
             form: Query::parse(&[]),
+            submission: None,
+            mistake: None,
+            is_post: request.method() == Method::POST,
+        }
+    }
+
+    /// Returns a visit in which the same client only views another page.
+    pub(super) fn at<'b>(&'b self, path: &'b str, query: Query) -> Visit<'b> {
+        Visit {
+            principal: self.principal.clone(),
+            query,
+            is_post: false,
+            ..Visit::new(self.shared, self.web, self.request, path)
         }
     }
 
@@ -67,6 +86,7 @@ impl<'a> Visit<'a> {
                 StatusCode::FORBIDDEN => WebError::Forbidden(error.to_string()),
                 _ => WebError::BadRequest(error.to_string()),
             })?;
+            self.submission = Submission::of(self);
         }
         Ok(())
     }
@@ -98,7 +118,7 @@ impl<'a> Visit<'a> {
     }
 
     pub(super) fn is_post(&self) -> bool {
-        self.request.method() == Method::POST
+        self.is_post
     }
 
     pub(super) fn field(&self, name: &str) -> &str {

@@ -83,8 +83,8 @@ impl SearchPage {
 pub(super) async fn rescan(visit: &Visit<'_>, image: &str) -> Result<HttpResponse, WebError> {
     visit.editor()?;
     let console = Console::open(visit.shared, visit.web, visit.principal()?)?;
-    Box::pin(console.scan(image.to_owned())).await?;
-    Ok(visit.redirect(&format!("r/{image}?tab=vulnerabilities")))
+    visit.once(console.scan(image.to_owned())).await?;
+    Ok(visit.finish(&format!("r/{image}?tab=vulnerabilities"), "rescan"))
 }
 
 /// Serves the file of the SBOM or the report whose manifest is `reference`.

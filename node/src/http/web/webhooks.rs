@@ -2,7 +2,9 @@
 
 use roadstead_proto::rpc::events::SkipEventsRequest;
 use roadstead_proto::rpc::events::events_client::EventsClient;
+use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::resources::Kind;
+use roadstead_proto::rpc::state::AdminCall;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -93,6 +95,18 @@ impl<'a> Hook<'a> {
     pub(in crate::http) async fn test(&self) -> Result<u16, WebError> {
         self.require_active()?;
         self.notifier.test(self.name).await.map_err(failed)
+    }
+
+    /// Like [`Self::test`], with an audit entry by which a repeated form knows of the test.
+    pub(in crate::http) async fn test_and_record(&self) -> Result<(), WebError> {
+        self.test().await?;
+        let call = AdminCall {
+            method: "TestEndpoint".to_owned(),
+            arguments: format!("endpoint={}", self.name),
+            error: String::new(),
+        };
+        Box::pin(self.web.metadata.propose(Action::RecordAdminCall(call))).await?;
+        Ok(())
     }
 
     /// Discards the event whose delivery has failed, and returns whether there was one. A repeated

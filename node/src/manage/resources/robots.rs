@@ -64,12 +64,13 @@ impl Resources {
     ) -> Result<RobotCredential, ResourceError> {
         let resource = resource(&request);
         let lifetime_ms = request.lifetime_ms.unwrap_or(milliseconds(ROBOT_LIFETIME));
-        self.issue(principal, resource, 0, expiry(lifetime_ms), 0)
+        let secret = Secret::generate()?;
+        self.issue(principal, resource, 0, secret, expiry(lifetime_ms), 0)
             .await
     }
 
     /// Returns a robot that the principal manages.
-    async fn managed(
+    pub(crate) async fn managed(
         &self,
         principal: &Principal,
         name: &str,
@@ -148,6 +149,7 @@ impl Resources {
                 principal,
                 resource,
                 entry.version,
+                Secret::replacing(&row)?,
                 expires_at_unix_ms,
                 expiry(overlap_ms),
             )
@@ -232,11 +234,12 @@ impl Resources {
         principal: &Principal,
         resource: Resource,
         version: u64,
+        Secret { text, hash, id }: Secret,
         expires_at_unix_ms: u64,
         overlap_until_unix_ms: u64,
     ) -> Result<RobotCredential, ResourceError> {
         refuse_token(principal)?;
-        let (name, Secret { text, hash, id }) = (resource.name.clone(), Secret::generate()?);
+        let name = resource.name.clone();
         let request = Request {
             secret: Some(RobotSecret {
                 secret_hash: hash,
@@ -270,7 +273,9 @@ pub(super) fn add_secret(
             at if imported.is_some() => crate::base::format::time(at),
             at => format!("in {}s", at.saturating_sub(unix_ms()).div_ceil(1_000)),
         };
-        if context.request.is_renewal && secret.credential_id != change.previous_credential_id {
+        // A renewal must find its secret in place, and a rotation must not.
+        let is_current = secret.credential_id == change.previous_credential_id;
+        if context.request.secret.is_some() && context.request.is_renewal != is_current {
             return Err(ResourceError::Stale(
                 "its secret has just been replaced; try again".to_owned(),
             ));

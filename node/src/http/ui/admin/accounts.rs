@@ -110,14 +110,14 @@ pub(super) async fn users(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
     };
     let feedback = save(visit, put).await?;
     if feedback.is_done() {
-        return Ok(visit.redirect("admin/users?saved=true"));
+        return Ok(visit.report_on("admin/users", "saved=true"));
     }
     let mut page = load(visit, Kind::User, &feedback).await?;
     for user in &mut page.all.items {
         user.rights = visit.web.resources.rights(visit.principal()?, &user.name)?;
     }
     feedback.render(&UsersPage {
-        layout: visit.layout("Users"),
+        layout: layout(visit, "Users"),
         page,
         admin_group: (visit.web.resources.is_admin_group(ADMIN_GROUP)).then_some(ADMIN_GROUP),
         feedback: &feedback,
@@ -144,7 +144,7 @@ pub(super) async fn groups(visit: &Visit<'_>) -> Result<HttpResponse, WebError> 
     let put = async |name: &str, version| visit.put(name, Spec::Group(group), version).await;
     let feedback = save(visit, put).await?;
     if feedback.is_done() {
-        return Ok(visit.redirect("admin/groups?saved=true"));
+        return Ok(visit.report_on("admin/groups", "saved=true"));
     }
     let resources = &visit.web.resources;
     let mut page = load(visit, Kind::Group, &feedback).await?;
@@ -156,11 +156,19 @@ pub(super) async fn groups(visit: &Visit<'_>) -> Result<HttpResponse, WebError> 
     }
     let members = page.all.items.iter().flat_map(|group| &group.members);
     feedback.render(&GroupsPage {
-        layout: visit.layout("Groups"),
+        layout: layout(visit, "Groups"),
         unknown: resources.unknown_names(Kind::User, members)?,
         page,
         feedback: &feedback,
     })
+}
+
+/// An edit returns to the page of the list on which it began.
+fn layout(visit: &Visit<'_>, title: &str) -> Layout {
+    match visit.query.given("edit") {
+        Some(_) => visit.form_layout(title, visit.path),
+        None => visit.layout(title),
+    }
 }
 
 /// Returns the administrators' group as an empty one, until its first edit stores it.

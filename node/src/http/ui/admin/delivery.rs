@@ -44,7 +44,7 @@ pub(super) async fn serve(
     let feedback = Feedback::of(visit, change(visit)).await?;
     if feedback.is_done() {
         let done = visit.field("action");
-        return Ok(visit.redirect(&format!("admin/delivery?done={done}")));
+        return Ok(visit.finish("admin/delivery", done));
     }
     let principal = visit.principal()?;
     let mut webhooks = Vec::from_iter(console.webhooks().await?.into_iter().map(Row::from));
@@ -73,7 +73,7 @@ async fn change(visit: &Visit<'_>) -> Changed {
     let (principal, name) = (visit.principal()?, visit.field("webhook"));
     let hook = Hook::open(visit.shared, visit.web, principal, name).await?;
     match visit.field("action") {
-        "test" => hook.test().await.map(drop)?,
+        "test" => hook.test_and_record().await?,
         "skip" => hook.skip_shown(visit.field("position")).await?,
         _ => return Err(WebError::BadRequest("unknown action".to_owned())),
     }

@@ -135,8 +135,8 @@ pub(super) async fn serve(
     let edited = visit.query.given("name");
     let mut feedback = match (visit.field("action"), edited) {
         ("test", _) => Feedback::none(visit),
-        ("run", Some(name)) => match console.run_rule(name).await {
-            Ok(()) => return Ok(visit.redirect(&format!("{PATH}?name={name}&started=true"))),
+        ("run", Some(name)) => match visit.once(console.run_rule(name)).await {
+            Ok(_) => return Ok(visit.redirect(&format!("{PATH}?name={name}&started=true"))),
             Err(failure) => Feedback::failed(visit, &failure).without_input(),
         },
         _ => Feedback::of(visit, save(visit, edited)).await?,

@@ -6,7 +6,7 @@ use roadstead_proto::rpc::admin::RotateRobotRequest;
 use roadstead_proto::rpc::resources::Kind;
 
 use crate::http::ui::feedback::Feedback;
-use crate::http::ui::robots::{overlap_ms, question, read_form, renew, rotation, show_secret};
+use crate::http::ui::robots::{issue, overlap_ms, question, read_form, renew, rotation};
 use crate::http::ui::{Layout, Visit, WebError};
 use crate::http::web::console::{Console, Robot};
 use crate::manage::browse::Batch;
@@ -48,8 +48,9 @@ async fn list(visit: &Visit<'_>, console: &Console<'_>) -> Result<HttpResponse, 
     let mut feedback = Feedback::none(visit);
     if visit.is_post() {
         let created = async { console.create_robot(read_form(visit)?).await };
-        match created.await {
-            Ok(credential) => return show_secret(visit, "Robot account created", credential, PATH),
+        let name = visit.field("name");
+        match issue(visit, "Robot account created", name, PATH, created).await {
+            Ok(page) => return Ok(page),
             Err(failure) => feedback = Feedback::failed(visit, &failure),
         }
     }
@@ -70,24 +71,21 @@ async fn rotate(
     if !question.is_confirmed(visit) {
         return question.ask(visit);
     }
-    let credential = match overlap_ms(visit)? {
-        0 => console.rotate_robot(name).await?,
-        overlap_ms => {
-            visit
-                .web
-                .resources
-                .rotate_robot(
-                    visit.principal()?,
-                    RotateRobotRequest {
-                        name: name.to_owned(),
-                        lifetime_ms: None,
-                    },
-                    overlap_ms,
-                )
-                .await?
+    let overlap_ms = overlap_ms(visit)?;
+    let work = async {
+        if overlap_ms == 0 {
+            return console.rotate_robot(name).await;
         }
+        let request = RotateRobotRequest {
+            name: name.to_owned(),
+            lifetime_ms: None,
+        };
+        let (resources, principal) = (&visit.web.resources, visit.principal()?);
+        Ok(resources
+            .rotate_robot(principal, request, overlap_ms)
+            .await?)
     };
-    show_secret(visit, "Secret rotated", credential, PATH)
+    issue(visit, "Secret rotated", name, PATH, work).await
 }
 
 async fn revoke(
@@ -99,6 +97,6 @@ async fn revoke(
     if !question.is_confirmed(visit) {
         return question.ask(visit);
     }
-    console.revoke_robot(name).await?;
+    visit.once(console.revoke_robot(name)).await?;
     Ok(visit.redirect_after_removal(Kind::Robot, PATH))
 }

@@ -3,6 +3,7 @@
 use actix_web::HttpResponse;
 use askama::Template;
 use chrono::Utc;
+use roadstead_cluster::RequestContext;
 use roadstead_proto::rpc::admin::{CollectionProgress, FreeSpaceRequest};
 
 use crate::http::ui::chart::{Bar, Chart};
@@ -75,12 +76,11 @@ pub(super) async fn serve(
 ) -> Result<HttpResponse, WebError> {
     if visit.is_post() {
         let action = visit.field("action");
-        console.control_collection(action).await?;
-        return Ok(visit.redirect(if action == "run" {
-            "admin/storage?started=true"
-        } else {
-            "admin/storage"
-        }));
+        visit.once(console.control_collection(action)).await?;
+        return Ok(match action {
+            "run" => visit.redirect("admin/storage?started=true"),
+            done => visit.finish("admin/storage", done),
+        });
     }
     let space = console.space(true).await?;
     let composition = Composition::measure(&visit.web.metadata).await?;
@@ -124,10 +124,16 @@ pub(super) async fn free(
         return Err(WebError::Forbidden(message.to_owned()));
     }
     let (mut feedback, mut step) = (Feedback::none(visit), Step::Choosing);
-    if visit.is_post()
-        && let Err(failure) = Box::pin(advance(visit, console, &mut step)).await
-    {
-        feedback = Feedback::failed(visit, &failure);
+    if visit.is_post() {
+        let preview = RequestContext::current();
+        match visit
+            .once(advance(visit, console, preview, &mut step))
+            .await
+        {
+            Ok(Some(())) => {}
+            Ok(None) => return Ok(visit.redirect("admin/storage?done=freed")),
+            Err(failure) => feedback = Feedback::failed(visit, &failure),
+        }
     }
     feedback.render(&FreePage {
         layout: visit.layout("Free space now"),
@@ -138,13 +144,15 @@ pub(super) async fn free(
     })
 }
 
-/// Makes the estimate, and then frees the space if the user has confirmed that estimate.
+/// Makes the estimate, and then frees the space if the user has confirmed that estimate. The
+/// estimate has the context `preview`, so that its audit entry does not count as the form's work.
 async fn advance(
     visit: &Visit<'_>,
     console: &Console<'_>,
+    preview: RequestContext,
     step: &mut Step,
 ) -> Result<(), WebError> {
-    let estimate = estimate(visit, console).await?;
+    let estimate = preview.scope(estimate(visit, console)).await?;
     let (mut request, subject) = (estimate.request, estimate.subject());
     *step = Step::Previewed(estimate);
     if visit.field("action") != "destroy" {

@@ -198,11 +198,19 @@ impl Section {
         shown: &[Field],
         mut rule: Value,
     ) -> Result<Policy, WebError> {
+        let is_suggestion = rule["keep"] == self.suggestion()["keep"];
         fields::read(visit, shown, &mut rule)?;
         if let Some(keep) = rule.get_mut("keep").and_then(Value::as_object_mut)
             && (!keep.contains_key("last") || keep.contains_key("order"))
         {
             keep.remove("count");
+        }
+        // The suggested tags only add to what is kept. Alone, they would remove all other tags.
+        if is_suggestion
+            && rule["keep"] == json!({ "tags": RELEASE_TAGS })
+            && !rule["untagged"].is_null()
+        {
+            rule["keep"] = json!({});
         }
         if rule["keep"] == json!({}) && rule["untagged"].is_null() {
             let message = "the rule would remove every tag; fill in at least one thing to keep";

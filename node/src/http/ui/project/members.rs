@@ -30,6 +30,8 @@ struct MembersPage<'a> {
     roles: [(&'a str, &'a str); 4],
     version: u64,
     may_change: bool,
+    /// The projects around this one that have members.
+    enclosing: Vec<&'a str>,
 }
 
 struct Row {
@@ -47,23 +49,27 @@ struct Row {
 
 pub(super) async fn serve(frame: &Frame<'_>) -> Result<HttpResponse, WebError> {
     let change = frame.change(|project| {
+        let had_account = has_owner_with_account(frame.visit, project)?;
         edit(frame.visit, project)?;
+        if !frame.allows(Operation::ChangeProject) || frame.allows(Operation::Reassign) {
+            return Ok(());
+        }
         // `Resources` would keep the previous owners, which a form should not report as saved.
-        let has_owner = project
-            .members
-            .iter()
-            .any(|it| it.role() == ProjectRole::Owner);
-        if !has_owner
-            && frame.allows(Operation::ChangeProject)
-            && !frame.allows(Operation::Reassign)
-        {
+        if !project.members.iter().any(is_owner) {
             let message = "the project needs an owner; add another one first";
+            return Err(WebError::Conflict(message.to_owned()));
+        }
+        if had_account && !has_owner_with_account(frame.visit, project)? {
+            let message = "no other owner has an account; check the name, or wait until that \
+                           person has signed in";
             return Err(WebError::Conflict(message.to_owned()));
         }
         Ok(())
     });
     let feedback = Feedback::of(frame.visit, change).await?;
-    if feedback.is_done() {
+    if feedback.is_done()
+        || feedback.is_saved() && frame.visit.is_post() && frame.load().await.is_err()
+    {
         return Ok(frame.saved().await);
     }
     let (project, version) = frame.load().await?;
@@ -91,7 +97,13 @@ pub(super) async fn serve(frame: &Frame<'_>) -> Result<HttpResponse, WebError> {
         name: member.user + &member.group,
         repositories: member.repositories,
     });
+    let (name, snapshot) = (&frame.project.name, frame.visit.web.metadata.resources()?);
+    let projects = snapshot
+        .projects_of(name)
+        .filter(|it| !it.1.members.is_empty());
+    let enclosing = projects.map(|it| it.0.name()).filter(|it| it != name);
     feedback.render(&MembersPage {
+        enclosing: enclosing.collect(),
         layout: frame.layout(),
         frame,
         feedback: &feedback,
@@ -100,6 +112,22 @@ pub(super) async fn serve(frame: &Frame<'_>) -> Result<HttpResponse, WebError> {
         version,
         may_change: frame.allows(Operation::ChangeProject),
     })
+}
+
+fn is_owner(member: &Member) -> bool {
+    member.role() == ProjectRole::Owner
+}
+
+fn has_owner_with_account(visit: &Visit<'_>, project: &Project) -> Result<bool, WebError> {
+    let resources = &visit.web.resources;
+    for owner in project.members.iter().filter(|member| is_owner(member)) {
+        let users = resources.unknown_names(Kind::User, [&owner.user])?;
+        let groups = resources.unknown_names(Kind::Group, [&owner.group])?;
+        if users.is_empty() && groups.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// A form names a member by its position, which the project's version pins.

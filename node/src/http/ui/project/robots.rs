@@ -8,7 +8,7 @@ use roadstead_proto::rpc::resources::Kind;
 use super::Frame;
 use crate::http::ui::feedback::Feedback;
 use crate::http::ui::format::Number;
-use crate::http::ui::robots::{overlap_ms, question, read_form, renew, rotation, show_secret};
+use crate::http::ui::robots::{issue, overlap_ms, question, read_form, renew, rotation};
 use crate::http::ui::{Layout, WebError};
 use crate::http::web::console::Robot;
 use crate::manage::browse::Batch;
@@ -40,12 +40,17 @@ pub(super) async fn serve(frame: &Frame<'_>) -> Result<HttpResponse, WebError> {
         if !question.is_confirmed(visit) {
             return question.ask(visit);
         }
-        let lifetime_ms = None;
-        let request = RotateRobotRequest { name, lifetime_ms };
-        let credential = resources
-            .rotate_robot(principal, request, overlap_ms(visit)?)
-            .await?;
-        return show_secret(visit, "Secret rotated", credential, &back);
+        let request = RotateRobotRequest {
+            name: name.clone(),
+            lifetime_ms: None,
+        };
+        let overlap_ms = overlap_ms(visit)?;
+        let work = async {
+            Ok(resources
+                .rotate_robot(principal, request, overlap_ms)
+                .await?)
+        };
+        return issue(visit, "Secret rotated", &name, &back, work).await;
     }
     if let Some(name) = visit.query.given("renew") {
         return renew(visit, &frame.qualify(name), &back).await;
@@ -56,15 +61,15 @@ pub(super) async fn serve(frame: &Frame<'_>) -> Result<HttpResponse, WebError> {
         if !question.is_confirmed(visit) {
             return question.ask(visit);
         }
-        resources.revoke_robot(principal, &name).await?;
+        let work = async { Ok(resources.revoke_robot(principal, &name).await?) };
+        visit.once(work).await?;
         return Ok(visit.redirect_after_removal(Kind::Robot, &back));
     }
     let mut feedback = Feedback::none(visit);
     if visit.is_post() {
-        match create(frame).await {
-            Ok(credential) => {
-                return show_secret(visit, "Robot account created", credential, &back);
-            }
+        let name = frame.qualify(visit.field("name"));
+        match issue(visit, "Robot account created", &name, &back, create(frame)).await {
+            Ok(page) => return Ok(page),
             Err(failure) => feedback = Feedback::failed(visit, &failure),
         }
     }

@@ -66,7 +66,7 @@ pub(super) async fn serve(frame: &Frame<'_>) -> Result<HttpResponse, WebError> {
     let feedback = Feedback::of(visit, change(frame)).await?;
     if feedback.is_done() {
         return Ok(match visit.field("action") {
-            done @ ("test" | "skip") => visit.redirect(&format!("{}&done={done}", frame.path())),
+            done @ ("test" | "skip") => visit.finish(&frame.path(), done),
             _ => frame.saved().await,
         });
     }
@@ -146,7 +146,7 @@ async fn change(frame: &Frame<'_>) -> Changed {
         }
         "test" => {
             let hook = Hook::open(visit.shared, visit.web, principal, &existing).await?;
-            hook.test().await?;
+            hook.test_and_record().await?;
             Ok(Vec::new())
         }
         "skip" => {
