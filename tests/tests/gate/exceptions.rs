@@ -283,8 +283,15 @@ fn the_form_of_an_exception_starts_from_it_and_can_narrow_or_remove_it() {
     let lab = Lab::new();
     let (registry, _) = with_teams(&lab);
     let exact = "2099-01-01T12:00:00Z";
-    apply(&registry, &policy("shop/**", &json!([{"id": CVE, "until": exact, "reason": "old"}])));
-    let allow = || admin_json(&registry, "policy show")["policy"]["vulnerabilities"][0]["allow"].take();
+    apply(
+        &registry,
+        &policy(
+            "shop/**",
+            &json!([{"id": CVE, "until": exact, "reason": "old"}]),
+        ),
+    );
+    let allow =
+        || admin_json(&registry, "policy show")["policy"]["vulnerabilities"][0]["allow"].take();
     let statuses = || ["shop/web", "shop/api"].map(|name| status(&registry, name));
     let page = format!("/ui/exception/shop/web:vulnerable?id={CVE}");
     let mut root = signed_in(&registry, "root");
@@ -295,7 +302,10 @@ fn the_form_of_an_exception_starts_from_it_and_can_narrow_or_remove_it() {
         }
     };
     press_twice("Save", &[("reason", "new")], "The exception was saved");
-    assert_eq!(allow(), json!([{"id": CVE, "until": exact, "reason": "new"}]));
+    assert_eq!(
+        allow(),
+        json!([{"id": CVE, "until": exact, "reason": "new"}])
+    );
     press_twice("Save", &[("scope", "")], "The exception was saved");
     assert_eq!(statuses(), [200, 403]);
     press_twice("Remove", &[], "The exception was removed");

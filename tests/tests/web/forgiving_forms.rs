@@ -26,19 +26,34 @@ fn a_success_returns_to_the_filter_and_the_order() {
     let repository = user(&registry, "admin").repository("shop/app");
     let image = repository.push_image("v1", 1);
     repository.push_image("v2", 2);
-    let (mut admin, list) = (sign_in(&registry, "admin"), "/ui/r/shop/app?q=v&sort=name&order=asc");
+    let (mut admin, list) = (
+        sign_in(&registry, "admin"),
+        "/ui/r/shop/app?q=v&sort=name&order=asc",
+    );
     let page = format!("/ui/delete/shop/app@{}", image.manifest.digest());
     let deleted = follow(&mut admin, list, &page, "Delete").send(&mut admin);
     let location = deleted.header("location");
-    assert!(location.starts_with(&format!("{list}&deleted=")), "{location}");
+    assert!(
+        location.starts_with(&format!("{list}&deleted=")),
+        "{location}"
+    );
     let undone = Form::open(&mut admin, location, "Undo").send(&mut admin);
     assert_eq!(undone.header("location"), format!("{list}&done=restored"));
 
     // The image's own page is gone.
     let deleted = follow(&mut admin, "/ui/r/shop/app:v1", &page, "Delete").send(&mut admin);
-    assert!(deleted.header("location").starts_with("/ui/r/shop/app?deleted="));
+    assert!(
+        deleted
+            .header("location")
+            .starts_with("/ui/r/shop/app?deleted=")
+    );
     let target = format!("shop/app@{}", image.manifest.digest());
-    let purge = follow(&mut admin, "/ui/trash?q=shop", &format!("/ui/trash/purge/{target}"), "Purge");
+    let purge = follow(
+        &mut admin,
+        "/ui/trash?q=shop",
+        &format!("/ui/trash/purge/{target}"),
+        "Purge",
+    );
     let purged = purge.with(&[("confirm", &target)]).submit(&mut admin);
     assert_says(&purged, "Purged from shop/app");
     assert_says(&purged, "name=\"q\" value=\"shop\"");
@@ -48,7 +63,12 @@ fn a_success_returns_to_the_filter_and_the_order() {
 fn a_mistake_returns_to_its_form_with_what_was_typed() {
     let registry = start();
     let mut admin = sign_in(&registry, "admin");
-    let typed = [("description", "<laptop>"), ("repositories", "Sh*p!"), ("actions", "pull"), ("lifetime", "604800")];
+    let typed = [
+        ("description", "<laptop>"),
+        ("repositories", "Sh*p!"),
+        ("actions", "pull"),
+        ("lifetime", "604800"),
+    ];
     let form = Form::open(&mut admin, "/ui/tokens", "Create token").with(&typed);
     let refused = form.send(&mut admin).expect(400);
     assert_says(&refused, "role=\"alert\"");
@@ -65,7 +85,10 @@ fn a_mistake_returns_to_its_form_with_what_was_typed() {
     assert_says(&refused, "The lifetime must be");
     assert_eq!(Form::of(&refused, page, "Renew").value("days"), "0");
     let rotate = Form::open(&mut admin, "/ui/admin/robots/ci/rotate", "Rotate");
-    assert_says(&rotate.with(&[("overlap", "500")]).send(&mut admin), "overlap was shortened");
+    assert_says(
+        &rotate.with(&[("overlap", "500")]).send(&mut admin),
+        "overlap was shortened",
+    );
 
     let long = "x".repeat(2_000);
     for page in ["/ui/", "/ui/search", "/ui/trash", "/ui/vulnerabilities"] {
@@ -74,7 +97,10 @@ fn a_mistake_returns_to_its_form_with_what_was_typed() {
         assert!(!text(&refused).contains("<h1>Bad Request"), "{page}");
     }
     let refused = Visitor::of(&registry).sign_in("admin", "wrong");
-    assert_eq!(Form::of(&refused, "/ui/login", "Sign in").value("username"), "admin");
+    assert_eq!(
+        Form::of(&refused, "/ui/login", "Sign in").value("username"),
+        "admin"
+    );
 }
 
 #[test]
@@ -91,12 +117,18 @@ fn a_password_keeps_its_spaces_and_cannot_replace_itself() {
     let (registry, password) = (start(), " with spaces ");
     let mut admin = sign_in(&registry, "admin");
     let create = Form::open(&mut admin, "/ui/admin/users", "Create user");
-    create.with(&[("name", "bob"), ("password", password)]).submit(&mut admin).expect(200);
+    create
+        .with(&[("name", "bob"), ("password", password)])
+        .submit(&mut admin)
+        .expect(200);
     let mut bob = Visitor::of(&registry);
     bob.sign_in("bob", password).expect(303);
     let same = ["current", "password", "repeated"].map(|name| (name, password));
     let change = Form::open(&mut bob, "/ui/password", "Change").with(&same);
-    assert_says(&change.send(&mut bob).expect(400), "same as the current one");
+    assert_says(
+        &change.send(&mut bob).expect(400),
+        "same as the current one",
+    );
 }
 
 #[test]
@@ -104,12 +136,20 @@ fn a_rule_for_untagged_images_removes_no_tag() {
     let registry = start();
     let client = user(&registry, "admin");
     client.repository("shop/app").push_image("build-1", 1);
-    let (mut admin, page) = (sign_in(&registry, "admin"), "/ui/admin/policy?rule=retention");
+    let (mut admin, page) = (
+        sign_in(&registry, "admin"),
+        "/ui/admin/policy?rule=retention",
+    );
     let form = Form::open(&mut admin, page, "Preview");
-    let preview = form.with(&[("keep.last", ""), ("untagged", "7d")]).send(&mut admin);
+    let preview = form
+        .with(&[("keep.last", ""), ("untagged", "7d")])
+        .send(&mut admin);
     assert_says(&preview, "would remove nothing");
     let saved = Form::of(&preview, page, "Save rule").submit(&mut admin);
-    assert_says(&saved, "<code>**</code>, remove untagged images after 7 days");
+    assert_says(
+        &saved,
+        "<code>**</code>, remove untagged images after 7 days",
+    );
 }
 
 #[test]
@@ -119,11 +159,22 @@ fn the_members_page_names_outer_members_and_keeps_an_owner_with_an_account() {
     put(&client, "projects/shop", &json!({})).expect(201);
     let (mut owner, page) = (sign_in(&registry, "owner"), "/ui/p/shop?tab=members");
     let add = Form::open(&mut owner, page, "Add member");
-    let added = add.with(&[("name", "typo"), ("role", "owner")]).submit(&mut owner);
+    let added = add
+        .with(&[("name", "typo"), ("role", "owner")])
+        .submit(&mut owner);
     assert_says(&added, ">shop: there is no local user typo");
     let leave = Form::open(&mut owner, page, "Remove owner");
-    assert_says(&leave.send(&mut owner).expect(409), "No other owner has an account");
-    assert_eq!(api(&client, "projects/shop")["members"].as_array().unwrap().len(), 2);
+    assert_says(
+        &leave.send(&mut owner).expect(409),
+        "No other owner has an account",
+    );
+    assert_eq!(
+        api(&client, "projects/shop")["members"]
+            .as_array()
+            .unwrap()
+            .len(),
+        2
+    );
 
     put(&user(&registry, "admin"), "projects/shop/eu", &json!({})).expect(201);
     let nested = owner.get("/ui/p/shop/eu?tab=members").expect(200);

@@ -68,9 +68,11 @@ impl Site {
     /// The last request comes after the others, and must change nothing.
     #[track_caller]
     fn repeat(&self, form: &Form, results: &str) -> Vec<Response> {
+        let clients = [0, 1, 2].map(|node| self.group.nodes[node].client());
+        let visitor = &self.visitor;
         let submit = |node: usize| {
-            let mut visitor = self.visitor.clone();
-            visitor.client = self.group.nodes[node].client();
+            let mut visitor = visitor.clone();
+            visitor.client = clients[node].clone();
             form.submit(&mut visitor)
         };
         let mut pages = thread::scope(|scope| {
@@ -85,13 +87,17 @@ impl Site {
         for (index, page) in pages.iter().enumerate() {
             let has_result = results.split('|').any(|it| text(page).contains(it));
             let target = &form.target;
-            assert!(page.status == 200 && has_result, "{target} {index}: {}", text(page));
+            assert!(
+                page.status == 200 && has_result,
+                "{target} {index}: {}",
+                text(page)
+            );
         }
         pages
     }
 
     #[track_caller]
-    fn press(&mut self, page: &str, button: &str, values: Values, results: &str) -> Vec<Response> {
+    fn press(&mut self, page: &str, button: &str, values: Values<'_>, results: &str) -> Vec<Response> {
         let form = Form::open(&mut self.visitor, page, button).with(values);
         self.repeat(&form, results)
     }
@@ -100,13 +106,20 @@ impl Site {
     #[track_caller]
     fn undo(&self, pages: &[Response], field: &str) {
         let forms = Vec::from_iter(pages.iter().map(|page| Form::of(page, "/ui/", "Undo")));
-        assert!(forms.iter().all(|it| it.value(field) == forms[0].value(field)));
+        assert!(
+            forms
+                .iter()
+                .all(|it| it.value(field) == forms[0].value(field))
+        );
         self.repeat(forms.last().unwrap(), "were restored");
     }
 
     fn status(&self, user: &str, secret: &str) -> u16 {
         let client = basic(&self.group.nodes[0], user, secret);
-        client.request("POST", "/v2/shop/app/blobs/uploads/").send().status
+        client
+            .request("POST", "/v2/shop/app/blobs/uploads/")
+            .send()
+            .status
     }
 }
 
@@ -114,7 +127,9 @@ impl Site {
 #[track_caller]
 fn secret(pages: &[Response], prefix: &str) -> String {
     let read = |page| {
-        let (_, rest) = text(page).split_once(&format!("data-copy=\"{prefix}")).unwrap();
+        let (_, rest) = text(page)
+            .split_once(&format!("data-copy=\"{prefix}"))
+            .unwrap();
         format!("{prefix}{}", rest.split('"').next().unwrap())
     };
     let secrets = Vec::from_iter(pages.iter().map(read));
@@ -126,15 +141,32 @@ const SAVED: &str = "The change was saved";
 
 fn robots(site: &mut Site, list: &str, name: &str, link: fn(&str) -> String) {
     let username = format!("robot+{name}");
-    let values = [("name", "ci"), ("repositories", "shop/**"), ("actions", "pull,push")];
+    let values = [
+        ("name", "ci"),
+        ("repositories", "shop/**"),
+        ("actions", "pull,push"),
+    ];
     let create = Form::open(&mut site.visitor, list, "Create account").with(&values);
     let first = secret(&site.repeat(&create, "Robot account created"), "rsr_");
-    let rotate = Form::open(&mut site.visitor, &link("rotate"), "Rotate").with(&[("overlap", "24")]);
-    let second = secret(&site.repeat(&rotate, "previous secret stops working in"), "rsr_");
-    assert_eq!([&first, &second].map(|it| site.status(&username, it)), [202; 2]);
-    let third = secret(&site.press(&link("rotate"), "Rotate", &[], "rotated"), "rsr_");
+    let rotate =
+        Form::open(&mut site.visitor, &link("rotate"), "Rotate").with(&[("overlap", "24")]);
+    let second = secret(
+        &site.repeat(&rotate, "previous secret stops working in"),
+        "rsr_",
+    );
+    assert_eq!(
+        [&first, &second].map(|it| site.status(&username, it)),
+        [202; 2]
+    );
+    let third = secret(
+        &site.press(&link("rotate"), "Rotate", &[], "rotated"),
+        "rsr_",
+    );
     site.repeat(&rotate, "already submitted");
-    assert_eq!([&second, &third].map(|it| site.status(&username, it)), [401, 202]);
+    assert_eq!(
+        [&second, &third].map(|it| site.status(&username, it)),
+        [401, 202]
+    );
     site.press(&link("renew"), "Renew", &[], "The expiry was changed");
     site.press(&link("revoke"), "Revoke", &[], "The robot was deleted");
     site.repeat(&create, "already submitted");
@@ -158,14 +190,28 @@ fn accounts(site: &mut Site) {
     site.press("/ui/admin/users", "Create user", &bob, SAVED);
     let described = [("description", "Builds")];
     site.press("/ui/admin/users?edit=bob", "Save user", &described, SAVED);
-    site.press("/ui/admin/groups", "Create group", &[("name", "ops")], SAVED);
-    site.press("/ui/admin/groups?edit=ops", "Save", &[("members", "bob")], SAVED);
+    site.press(
+        "/ui/admin/groups",
+        "Create group",
+        &[("name", "ops")],
+        SAVED,
+    );
+    site.press(
+        "/ui/admin/groups?edit=ops",
+        "Save",
+        &[("members", "bob")],
+        SAVED,
+    );
     site.press("/ui/admin/groups?delete=ops", "Delete", &[], "was deleted");
 
     let admin = std::mem::replace(&mut site.visitor, Visitor::of(&site.group.nodes[0]));
     site.visitor.sign_in("bob", "first password").expect(303);
     let new = "second password";
-    let values = [("current", "first password"), ("password", new), ("repeated", new)];
+    let values = [
+        ("current", "first password"),
+        ("password", new),
+        ("repeated", new),
+    ];
     site.press("/ui/password", "Change password", &values, "was changed");
     site.visitor.sign_in("bob", new).expect(303);
     site.press("/ui/tokens", "Sign out", &[], "<h1>Sign in");
@@ -174,7 +220,8 @@ fn accounts(site: &mut Site) {
 }
 
 fn project(site: &mut Site) {
-    let [members, settings, policy] = ["members", "settings", "policy"].map(|tab| format!("/ui/p/shop?tab={tab}"));
+    let [members, settings, policy] =
+        ["members", "settings", "policy"].map(|tab| format!("/ui/p/shop?tab={tab}"));
     site.press(&members, "Add member", &[("name", "admin")], SAVED);
     site.press(&members, "Save the role", &[("role", "guest")], SAVED);
     site.press(&members, "Remove admin", &[], SAVED);
@@ -195,13 +242,20 @@ fn webhooks(site: &mut Site) {
     let values = [("name", "ci"), ("url", &receiver.url())];
     site.press(page, "Create webhook", &values, SAVED);
     site.press(page, "Send a test", &[], "accepted the test");
-    site.press("/ui/admin/delivery", "Send a test", &[], "accepted the test");
+    site.press(
+        "/ui/admin/delivery",
+        "Send a test",
+        &[],
+        "accepted the test",
+    );
     assert!(site.overlaps || receiver.deliveries().len() == 2);
     receiver.respond_with(400);
     site.admin.repository("shop/hooked").push_image("1", 9);
     let skip = wait::until("an event is rejected", wait::LONG, || {
         let shown = site.visitor.get(page);
-        text(&shown).contains("Skip this").then(|| Form::of(&shown, page, "Skip"))
+        text(&shown)
+            .contains("Skip this")
+            .then(|| Form::of(&shown, page, "Skip"))
     });
     site.repeat(&skip, "was skipped");
     site.press(page, "Disable", &[], SAVED);
@@ -213,13 +267,31 @@ fn images(site: &mut Site) {
     let repository = site.admin.repository("shop/app");
     let pushed = [("1", 1), ("1", 2), ("2", 3)].map(|(tag, seed)| repository.push_image(tag, seed));
     let [old, new, other] = pushed.each_ref().map(|image| image.manifest.digest());
-    site.press("/ui/describe/shop/app", "Save", &[("text", "Hello")], "was saved");
+    site.press(
+        "/ui/describe/shop/app",
+        "Save",
+        &[("text", "Hello")],
+        "was saved",
+    );
     let rollback = format!("/ui/rollback/shop/app:1?from={new}&to={old}");
     site.press(&rollback, "Roll back", &[], "was rolled back");
-    let (copy, target) = (format!("/ui/copy/shop/app@{old}"), [("target", "shop/copy:1")]);
+    let (copy, target) = (
+        format!("/ui/copy/shop/app@{old}"),
+        [("target", "shop/copy:1")],
+    );
     site.press(&copy, "Copy image", &target, "was copied|already in");
-    site.press(&format!("/ui/block/shop/app@{old}"), "Block", &[("reason", "bad")], "was blocked");
-    site.press(&format!("/ui/unblock/shop/app@{old}"), "Unblock", &[], "was unblocked");
+    site.press(
+        &format!("/ui/block/shop/app@{old}"),
+        "Block",
+        &[("reason", "bad")],
+        "was blocked",
+    );
+    site.press(
+        &format!("/ui/unblock/shop/app@{old}"),
+        "Unblock",
+        &[],
+        "was unblocked",
+    );
 
     let delete = Form::open(&mut site.visitor, "/ui/delete/shop/app:2", "Delete tag");
     site.undo(&site.repeat(&delete, "Deleted the tag"), "restore");
@@ -228,18 +300,31 @@ fn images(site: &mut Site) {
     let both = format!("/ui/delete-images/shop/app?digest={old}&digest={other}");
     let pages = site.press(&both, "Delete images", &[], "Deleted shop/app");
     site.undo(&pages, "run");
-    assert_eq!(["1", "2"].map(|tag| repository.get_manifest(tag).status), [200; 2]);
+    assert_eq!(
+        ["1", "2"].map(|tag| repository.get_manifest(tag).status),
+        [200; 2]
+    );
     let (page, typed) = ("/ui/delete/shop/copy", [("confirm", "shop/copy")]);
     let pages = site.press(page, "Delete repository", &typed, "Deleted the repository");
     site.undo(&pages, "at");
 
     let delete = format!("/ui/delete/shop/app@{other}");
     site.press(&delete, "Delete image", &[], "Undo");
-    site.press("/ui/trash", "Restore shop/app:2", &[], "Restored from|were restored");
+    site.press(
+        "/ui/trash",
+        "Restore shop/app:2",
+        &[],
+        "Restored from|were restored",
+    );
     site.press(&delete, "Delete image", &[], "Undo");
     let target = format!("shop/app@{other}");
     let purge = format!("/ui/trash/purge/{target}");
-    site.press(&purge, "Purge", &[("confirm", &target)], "Purged from|were purged");
+    site.press(
+        &purge,
+        "Purge",
+        &[("confirm", &target)],
+        "Purged from|were purged",
+    );
 }
 
 fn storage(site: &mut Site) {
@@ -266,15 +351,26 @@ fn remotes(site: &mut Site) {
     let page = "/ui/admin/replication?name=west";
     site.press(page, "Save and test", &[("tags", "v*")], SAVED);
     site.press(page, "Run now", &[], "was started");
-    site.press("/ui/admin/replication?delete=west", "Delete", &[], "was deleted");
+    site.press(
+        "/ui/admin/replication?delete=west",
+        "Delete",
+        &[],
+        "was deleted",
+    );
 }
 
 fn submit_every_form(overlaps: bool) {
     let site = &mut Site::start(overlaps);
     site.press("/ui/projects", "Create", &[("name", "shop")], "was created");
-    robots(site, "/ui/admin/robots", "ci", |action| format!("/ui/admin/robots/ci/{action}"));
-    robots(site, "/ui/p/shop?tab=robots", "shop+ci", |action| format!("/ui/p/shop?tab=robots&{action}=ci"));
-    for forms in [tokens, accounts, project, webhooks, images, storage, remotes] {
+    robots(site, "/ui/admin/robots", "ci", |action| {
+        format!("/ui/admin/robots/ci/{action}")
+    });
+    robots(site, "/ui/p/shop?tab=robots", "shop+ci", |action| {
+        format!("/ui/p/shop?tab=robots&{action}=ci")
+    });
+    for forms in [
+        tokens, accounts, project, webhooks, images, storage, remotes,
+    ] {
         forms(site);
     }
     let (page, typed) = ("/ui/p/shop?tab=settings&delete=true", [("confirm", "shop")]);
@@ -296,13 +392,20 @@ fn every_form_has_the_shared_fields_and_is_tested() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../node/templates");
     let (mut directories, mut found) = (vec![root.clone()], Vec::new());
     while let Some(directory) = directories.pop() {
-        for path in fs::read_dir(directory).unwrap().map(|it| it.unwrap().path()) {
+        for path in fs::read_dir(directory)
+            .unwrap()
+            .map(|it| it.unwrap().path())
+        {
             if path.is_dir() {
                 directories.push(path);
                 continue;
             }
             let name = path.strip_prefix(&root).unwrap().with_extension("");
-            for rest in fs::read_to_string(&path).unwrap().split("method=\"post\"").skip(1) {
+            for rest in fs::read_to_string(&path)
+                .unwrap()
+                .split("method=\"post\"")
+                .skip(1)
+            {
                 let form = rest.split("</form>").next().unwrap();
                 assert!(form.contains("csrf()"), "{}", name.display());
                 found.push(name.display().to_string());

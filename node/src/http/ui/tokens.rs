@@ -36,12 +36,11 @@ struct Page {
 }
 
 impl Page {
-    /// Returns whether the form selects a lifetime: that of a refused form, or else the second.
-    fn is_chosen(&self, position: usize, seconds: u64) -> bool {
-        match self.layout.entered("lifetime", "").parse::<u64>() {
-            Ok(entered) => entered == seconds,
-            Err(_) => position == 2,
-        }
+    /// Returns the lifetime that the form selects: that of a refused form, or else the second.
+    fn chosen_lifetime(&self) -> String {
+        let usual = self.lifetimes.get(1).map(|it| it.0.to_string());
+        let usual = usual.unwrap_or_default();
+        self.layout.entered("lifetime", &usual).to_owned()
     }
 }
 
