@@ -35,7 +35,7 @@ fn an_update_of_any_kind_changes_only_what_it_names() {
             "remoteurl",
             json!(format!("{url}/other")),
         ),
-        ("--manual=false", "manual", json!(false)),
+        ("--delete", "delete", json!(true)),
     ];
     for ((noun, name, flags), (change, key, value)) in KINDS.into_iter().zip(changes) {
         let run = |line: String| admin(&registry, &format!("{noun} {line}").replace("URL", &url));
@@ -50,6 +50,8 @@ fn an_update_of_any_kind_changes_only_what_it_names() {
             assert_eq!(document(&registry, noun, name), expected);
         }
     }
+    admin(&registry, "replication update far --manual=false").expect_exit(0);
+    assert_eq!(document(&registry, "replication", "far").get("manual"), None);
     admin(&registry, "project update lab --quota 2GiB --owner gus").expect_exit(0);
     let lab = document(&registry, "project", "lab");
     assert_eq!(

@@ -97,7 +97,13 @@ impl Site {
     }
 
     #[track_caller]
-    fn press(&mut self, page: &str, button: &str, values: Values<'_>, results: &str) -> Vec<Response> {
+    fn press(
+        &mut self,
+        page: &str,
+        button: &str,
+        values: Values<'_>,
+        results: &str,
+    ) -> Vec<Response> {
         let form = Form::open(&mut self.visitor, page, button).with(values);
         self.repeat(&form, results)
     }
