@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::fixture::{ACCESS, admin, admin_json, apply, documents, login, names, project, user};
 use crate::auth::fixture::{self as auth, PASSWORD};
 use crate::gate::fixture::Clock;
-use crate::web::fixture::page;
+use crate::web::fixture::{basic, page};
 
 const FLUSH: &str = "ROADSTEAD_USAGE_FLUSH_MS";
 
@@ -98,8 +98,9 @@ fn watchers_replication_and_redirects_are_counted_apart() {
     let setup = quick(Setup::default()).with("access", auth::RULES);
     let setup = setup.with("middleware", redirect);
     let registry = auth::start(setup.with("policy", "watchers: [reader]"));
-    let [root, watcher] =
-        ["root", "reader"].map(|it| auth::user(&registry, it).repository("team/app"));
+    // These clients follow no redirect.
+    let clients = ["root", "reader"].map(|name| basic(&registry, name, PASSWORD));
+    let [root, watcher] = clients.map(|it| it.repository("team/app"));
     let image = root.push_image("v1", 1);
     let layer = digest(&image.layers[0]);
     watcher.head_manifest("v1").expect(200);

@@ -58,7 +58,7 @@ pub(super) fn user(registry: &Registry, name: &str) -> Client {
     basic(registry, name, "password")
 }
 
-pub(super) fn basic(registry: &Registry, name: &str, password: &str) -> Client {
+pub(crate) fn basic(registry: &Registry, name: &str, password: &str) -> Client {
     authorized(
         registry,
         &format!("Basic {}", STANDARD.encode(format!("{name}:{password}"))),
