@@ -84,6 +84,12 @@ impl Charts {
             let mut query = query.clone();
             query.by = by;
             let mut report = browser.usage(principal, query).await?;
+            if by == Grouping::Account {
+                // A scanner or watcher has only background traffic.
+                let is_client =
+                    |it: &UsageRow| (it.traffic_bytes(), it.checks, it.pushes) != (0, 0, 0);
+                report.rows.retain(is_client);
+            }
             report.rows.truncate(LARGEST_MAX);
             if !report.rows.is_empty() {
                 largest.push((title, report));
