@@ -4,7 +4,8 @@ import contextlib
 import json
 
 from case import PageTest
-from chromium import ENTER, Chromium, until
+from chromium import ENTER, Chromium
+from kit import waiting
 from showcase import PASSWORD, STEPS, USER, Showcase, pods
 
 
@@ -18,8 +19,8 @@ class Lists(PageTest):
 
     def test_reach_every_tag_of_an_image_and_of_a_preview(self) -> None:
         image = self.site.push("shop/app:latest", steps=STEPS[4:])
-        for number in range(128):
-            self.site.stage.run("crane", "tag", image, f"build-{number}")
+        tags = [f"build-{number}" for number in range(128)]
+        self.site.stage.run("oras", "tag", "--plain-http", "--concurrency=1", image, *tags)
         self.sign_in(self.site.url, "r/shop/app")
         self.check_layout("many-tags")
         self.submit("Show all tags of build-127", "build-99")
@@ -27,21 +28,22 @@ class Lists(PageTest):
 
         self.browser.open(self.site.url + "admin/policy")
         self.submit("Add a rule: Keep only recent builds", "You can then save it")
-        self.fill(Repositories="shop/app", Keep_the_newest="1")
+        self.fill(Repositories="shop/app", Keep_the_newest="1", Counted_in="Tags")
         self.submit("Preview", "1–100 of 127")
         self.browser.evaluate("document.querySelector('[formaction]').focus()")
         self.browser.press(ENTER)
         self.browser.wait_for("101–127 of 127")
         self.check_layout("second-preview-page")
         self.submit("Save rule", "was saved")
-        self.site.node.run("retention", "run")
-        self.submit("Audit log", "Single changes (127)")
-        self.browser.activate("Single changes (127)", "shop/app:build-99")
-        self.check_layout("single-changes")
-
+        run = self.site.node.json("retention", "run")["run"]
         self.browser.open(self.site.url + "trash?q=shop/app:build-12")
         self.assertEqual(self.browser.text().count("shop/app:build-12"), 8)
         self.check_layout("filtered-trash")
+
+        self.site.node.run("trash", "restore", f"--run={run}")
+        self.browser.open(self.site.url + "admin/audit?limit=3")
+        self.browser.activate("Single changes (127)", "shop/app:build-99")
+        self.check_layout("single-changes")
 
     def test_find_blocked_images_from_the_overview_and_unblock_one(self) -> None:
         images = [self.site.push(f"prod/{name}:1", steps=[(name, 1)]) for name in ("web", "cart", "search")]
@@ -54,7 +56,8 @@ class Lists(PageTest):
             self.browser.open(self.site.url + "admin")
             return self.browser.text().count("Open the image") == len(images)
 
-        until("the warnings", is_reported)
+        # The leader checks the images in use once a minute.
+        waiting.until("the warnings", is_reported, 300, max_delay=2)
         self.assertEqual(self.browser.text().count("Image in use is refused"), 1)
         self.check_layout("grouped-warnings")
         self.submit("Blocked images", "Contains a leaked key")

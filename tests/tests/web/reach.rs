@@ -1,11 +1,11 @@
 //! A list reaches everything that it counts.
 
-use roadstead_tests::cli::run_cli;
+use roadstead_tests::cli::{run_cli, run_cli_json};
 use roadstead_tests::fixture::{Document, index};
 use roadstead_tests::{Client, Registry, Repository, Setup};
 use serde_json::json;
 
-use super::fixture::{Forms, api, attribute, column, page, text, user, with_rules};
+use super::fixture::{Forms, api, apply_policy, attribute, column, page, text, user, with_rules};
 
 /// Pushes one image with the tags `t0`, `t1` and so on.
 fn push_tags(repository: &Repository, count: usize) -> Document {
@@ -111,18 +111,17 @@ fn a_preview_pages_through_its_lists_and_saves_nothing() {
 fn an_audit_row_lists_every_change_and_repository() {
     let registry = with_rules(Setup::default());
     let admin = user(&registry, "admin");
-    push_tags(&admin.repository("team/app"), 127);
-    for name in ["team/b", "team/c"] {
-        admin.repository(name).push_image("1", 1);
+    for (name, count) in [("team/app", 128), ("team/b", 2), ("team/c", 2)] {
+        push_tags(&admin.repository(name), count);
     }
-    let images = ["team/app:t0", "team/b:1", "team/c:1"];
-    let command = [&["image", "delete", "--yes"], &images[..]].concat();
-    run_cli(&registry, &command).expect_exit(0);
-    let html = page(&admin, "/ui/admin/audit?action=delete");
-    assert_eq!(html.matches("data-label=\"Time\"").count(), 1, "{html}");
-    for number in 0..127 {
-        assert!(html.contains(&format!("team/app:t{number}</li>")), "{html}");
-    }
+    let policy = "retention: [{repositories: ['team/**'], tags: ['t*'], keep: {last: 1}}]";
+    apply_policy(&registry, policy);
+    let run = run_cli_json(&registry, &["retention", "run"])["run"].to_string();
+    run_cli(&registry, &["trash", "restore", "--run", &run]).expect_exit(0);
+    let log = page(&admin, "/ui/admin/audit");
+    let mut rows = log.split("<tr data-kind");
+    let html = rows.find(|row| row.contains(" restored ")).expect("a row");
+    assert_eq!(html.matches("<li>").count(), 129, "{html}");
     for name in ["team/app", "team/b", "team/c"] {
         assert!(html.contains(&format!(">{name}</a>")), "{name}: {html}");
     }
