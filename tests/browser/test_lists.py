@@ -56,7 +56,7 @@ class Lists(PageTest):
             self.browser.open(self.site.url + "admin")
             return self.browser.text().count("Open the image") == len(images)
 
-        # The leader checks the images in use once a minute.
+        # A periodic check finds them, which can take more than a minute.
         waiting.until("the warnings", is_reported, 300, max_delay=2)
         self.assertEqual(self.browser.text().count("Image in use is refused"), 1)
         self.check_layout("grouped-warnings")
