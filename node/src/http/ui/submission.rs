@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use actix_web::http::StatusCode;
+use futures::future::LocalBoxFuture;
 use roadstead_cluster::{RequestContext, events};
 use roadstead_proto::rpc::state::Event;
 use tokio::time::{Instant, sleep};
@@ -78,11 +79,17 @@ impl Visit<'_> {
 
     /// Does the work of a form. Returns `None` if another request has done it. `work` must include
     /// every check that the finished work would fail.
-    pub(super) async fn once<T>(
+    pub(super) fn once<'w, T: 'w>(
+        &'w self,
+        work: impl Future<Output = Result<T, WebError>> + 'w,
+    ) -> LocalBoxFuture<'w, Result<Option<T>, WebError>> {
+        Box::pin(self.run_once(Box::pin(work)))
+    }
+
+    async fn run_once<T>(
         &self,
-        work: impl Future<Output = Result<T, WebError>>,
+        work: LocalBoxFuture<'_, Result<T, WebError>>,
     ) -> Result<Option<T>, WebError> {
-        let work = Box::pin(work);
         let Some(submission) = &self.submission else {
             return work.await.map(Some);
         };
@@ -91,7 +98,7 @@ impl Visit<'_> {
         }
         match submission.context().scope(work).await {
             Ok(result) => Ok(Some(result)),
-            Err(failure) => Box::pin(self.unless_done(failure)).await.map(|()| None),
+            Err(failure) => self.unless_done(failure).await.map(|()| None),
         }
     }
 
