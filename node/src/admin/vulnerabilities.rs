@@ -62,14 +62,20 @@ impl Vulnerabilities for Service {
             ..Parameters::default()
         };
         let listing = parameters.listing(Sort::SEARCH).map_err(failed)?;
-        let pattern = &request.repository;
-        let found = self
-            .0
-            .affected(&principal, listing, pattern, request.only_in_use);
-        let found = found.await.map_err(failed)?;
+        let (pattern, in_use) = (&request.repository, request.only_in_use);
+        let found = match request.as_csv {
+            true => Box::pin(self.0.all_affected(&principal, listing, pattern, in_use)).await,
+            false => Box::pin(self.0.affected(&principal, listing, pattern, in_use)).await,
+        };
+        let (mut found, mut csv) = (found.map_err(failed)?, String::new());
+        if request.as_csv {
+            csv = found.to_csv();
+            found.images.items.clear();
+        }
         let images = found.images;
         Ok(Response::new(AffectedPage {
             images: images.items.into_iter().map(affected).collect(),
+            csv,
             total: images.total,
             next: images.next,
             unscanned: found.unscanned,
@@ -150,5 +156,6 @@ fn affected(image: browse::AffectedImage) -> AffectedImage {
         scanned_at_unix_ms: image.scanned_at_unix_ms,
         used_by: used_by.collect(),
         packages: image.packages,
+        platform: image.platform,
     }
 }

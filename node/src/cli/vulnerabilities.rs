@@ -15,7 +15,7 @@ use tonic::Status;
 use super::audit::or_dash;
 use super::format::time;
 use super::limits::SCAN_POLL_INTERVAL;
-use super::remote::{Channel, CliError, EXIT_CODES, Node, Options, print_either};
+use super::remote::{Channel, CliError, EXIT_CODES, Node, Options, print, print_either};
 use super::table::{Table, left, right};
 use crate::manage::browse::limits::PAGE_MAX;
 use crate::manage::browse::{Coverage, present, short_digest};
@@ -61,6 +61,9 @@ enum Command {
         /// Maximum number of images to list.
         #[arg(long, value_name = "COUNT", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..))]
         limit: u32,
+        /// Print all affected images in CSV format.
+        #[arg(long, conflicts_with = "limit")]
+        csv: bool,
     },
     /// Show the queue, the scanners and failed scans, or the scan of one image.
     Status {
@@ -89,7 +92,7 @@ enum Command {
 
 pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
     let node = Node::connect(&options).await?;
-    let mut client = Client::new(node.channel.clone());
+    let mut client = Client::new(node.channel.clone()).max_decoding_message_size(usize::MAX);
     let failed = |status: Status| node.failed(&status);
     let mut has_failed = false;
     let (document, text) = match command {
@@ -109,6 +112,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             repository,
             in_use,
             limit,
+            csv,
         } => {
             let is_cve = Query::new(id.trim()).is_cve();
             let filter = Filter::new(repository.as_deref(), in_use);
@@ -116,9 +120,13 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 id,
                 repository: repository.unwrap_or_default(),
                 only_in_use: in_use,
+                as_csv: csv,
                 ..ListAffectedImagesRequest::default()
             };
             let page = search(&mut client, request, limit).await.map_err(failed)?;
+            if csv {
+                return print_csv(&page, is_cve, filter);
+            }
             show_affected(&page, is_cve, filter)
         }
         Command::Status { image: None } => {
@@ -197,6 +205,7 @@ fn affected_json(image: &AffectedImage) -> Value {
     json!({
         "repository": image.repository,
         "digest": image.digest,
+        "platform": image.platform,
         "tags": image.tags,
         "severity": image.severity,
         "is_fixable": image.is_fixable,
@@ -235,6 +244,33 @@ impl Filter {
     }
 }
 
+fn coverage_of(page: &AffectedPage) -> Coverage {
+    Coverage {
+        unscanned: page.unscanned,
+        outdated: page.outdated,
+        unsupported: page.unsupported,
+        without_packages: page.without_packages,
+        not_stored: page.not_stored,
+        old_database: page.old_database,
+        unsearchable: page.unsearchable,
+        incomplete_sources: page.incomplete_sources,
+        images: page.searched.unwrap_or_default(),
+    }
+}
+
+/// Prints an export. What the rows cannot say, such as the images without a scan, goes to standard
+/// error.
+fn print_csv(page: &AffectedPage, is_cve: bool, filter: Filter) -> Result<(), CliError> {
+    if page.csv.is_empty() {
+        return Err(CliError::general("the node does not support --csv; upgrade it"));
+    }
+    super::print_note(&match page.total {
+        0 => show_affected(page, is_cve, filter).1,
+        _ => trust(&coverage_of(page), page.database_unix_ms),
+    });
+    print(&page.csv.replace("\r\n", "\n"))
+}
+
 fn show_affected(page: &AffectedPage, is_cve: bool, filter: Filter) -> (Value, String) {
     let columns = ["IMAGE", "TAGS", "SEVERITY", "FIX", "IN USE", "PACKAGES"].map(left);
     let has_packages = page.images.iter().any(|it| !it.packages.is_empty());
@@ -261,17 +297,7 @@ fn show_affected(page: &AffectedPage, is_cve: bool, filter: Filter) -> (Value, S
             .take(width),
         );
     }
-    let coverage = Coverage {
-        unscanned: page.unscanned,
-        outdated: page.outdated,
-        unsupported: page.unsupported,
-        without_packages: page.without_packages,
-        not_stored: page.not_stored,
-        old_database: page.old_database,
-        unsearchable: page.unsearchable,
-        incomplete_sources: page.incomplete_sources,
-        images: page.searched.unwrap_or_default(),
-    };
+    let coverage = coverage_of(page);
     let mut text = match page.total {
         0 if page.searched.is_some() && filter.selects_nothing(&coverage) => {
             filter.hint().to_owned()

@@ -16,7 +16,7 @@ use super::remote::{self, ACCESS, Operator, PASSWORD, basic, probe};
 /// The methods that need no role, the viewer role and the operator role.
 const METHODS_BY_RANK: [&str; 3] = [
     "Check Watch ServerReflectionInfo GetQuorum GetLoginPage RedeemLoginCode",
-    "ChangePassword ExplainDigest ExplainProjectAccess GetCacheStatus GetClusterStatus \
+    "ChangePassword CreateToken ExplainDigest ExplainProjectAccess GetCacheStatus GetClusterStatus \
      GetCollectionStatus GetDescription GetDiagnostics GetIdentity GetImage GetImageScans \
      GetImportStatus GetMoveStatus GetOverview GetPendingGarbage GetPolicy GetResource \
      GetScanStatus ListAffectedImages ListBackupPrefixes ListDeniedImages ListEndpoints \

@@ -263,3 +263,14 @@ fn a_digest_alone_unblocks_an_image() {
         admin(&registry, &format!("image unblock {named}")).expect_exit(5);
     }
 }
+
+#[test]
+fn a_search_of_a_project_includes_the_repository_that_has_its_name() {
+    let registry = fixture::start();
+    let root = auth::user(&registry, "root");
+    for (seed, name) in (1..).zip(["shop", "shop/app", "shopping/app", "bank/app"]) {
+        root.repository(name).push_image("1", seed);
+    }
+    let found = admin_json(&registry, "vulnerabilities search CVE-2099-1 --project shop");
+    assert_eq!(found["searched"], 2);
+}

@@ -40,6 +40,10 @@ fn a_search_lists_affected_images_and_their_workloads_by_access() {
     assert_eq!(found["images"][1]["tags"], json!(["vulnerable", "v1"]));
     let used_by = json!([{ "source": "prod", "workloads": ["shop/pod/web"] }]);
     assert_eq!(found["images"][1]["used_by"], used_by);
+    let exported = cli(&registry, &format!("vulnerabilities search {CVE} --csv")).expect_exit(0);
+    let rows = Vec::from_iter(exported.stdout.lines());
+    assert_eq!(rows.len(), 3, "{exported:?}");
+    assert!(rows[2].starts_with("team/app,") && rows[2].ends_with("prod (shop/pod/web)"));
     for options in ["--in-use", "--repository team/**"] {
         assert_eq!(
             search(&format!("{CVE} {options}"))["images"],
