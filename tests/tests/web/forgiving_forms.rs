@@ -90,6 +90,8 @@ fn a_mistake_returns_to_its_form_with_what_was_typed() {
         "overlap was shortened",
     );
 
+    let repository = user(&registry, "admin").repository("shop/app");
+    repository.push_image("1", 1);
     let long = "x".repeat(2_000);
     for page in ["/ui/", "/ui/search", "/ui/trash", "/ui/vulnerabilities"] {
         let refused = admin.get(&format!("{page}?q={long}")).expect(400);
@@ -177,7 +179,9 @@ fn the_members_page_names_outer_members_and_keeps_an_owner_with_an_account() {
     );
 
     put(&user(&registry, "admin"), "projects/shop/eu", &json!({})).expect(201);
-    let nested = owner.get("/ui/p/shop/eu?tab=members").expect(200);
-    assert_says(&nested, "shop</a> have their roles here too");
+    let nested = user(&registry, "admin")
+        .get("/ui/p/shop/eu?tab=members")
+        .expect(200);
+    assert_says(&nested, "shop</a> also have access to these repositories");
     assert_says(&nested, "No members of its own");
 }

@@ -97,7 +97,13 @@ impl Site {
     }
 
     #[track_caller]
-    fn press(&mut self, page: &str, button: &str, values: Values<'_>, results: &str) -> Vec<Response> {
+    fn press(
+        &mut self,
+        page: &str,
+        button: &str,
+        values: Values<'_>,
+        results: &str,
+    ) -> Vec<Response> {
         let form = Form::open(&mut self.visitor, page, button).with(values);
         self.repeat(&form, results)
     }
@@ -151,7 +157,7 @@ fn robots(site: &mut Site, list: &str, name: &str, link: fn(&str) -> String) {
     let rotate =
         Form::open(&mut site.visitor, &link("rotate"), "Rotate").with(&[("overlap", "24")]);
     let second = secret(
-        &site.repeat(&rotate, "previous secret stops working in"),
+        &site.repeat(&rotate, "previous secret stops working"),
         "rsr_",
     );
     assert_eq!(

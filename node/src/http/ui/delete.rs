@@ -78,7 +78,9 @@ pub(super) async fn images<'d>(
     if let Some(page) = visit.once(delete_images(visit, name, &versions)).await? {
         return Ok(page);
     }
-    let digest = visit.earlier_entry().await?.unwrap_or_default().digest;
+    // The first entry is that of a manifest, or of a tag that pointed to one.
+    let entry = visit.earlier_entry().await?.unwrap_or_default();
+    let digest = present(entry.digest).unwrap_or(entry.previous_digest);
     let run = run_of(&visit.web.metadata, name.as_str(), &digest).await?;
     Ok(undo::after_images(visit, name, run.unwrap_or_default()))
 }
