@@ -230,6 +230,9 @@ pub(super) const DETOUR_TIME: Duration = Duration::from_secs(2);
 pub(super) const FORM_EVENTS_MAX: u64 = 50_000;
 pub(super) const FORM_EVENTS_STEP: u64 = 500;
 
+/// How far the leader's clock may be behind that of the node that rendered a form.
+pub(super) const FORM_CLOCK_SKEW_MS: u64 = 5 * 60 * 1_000;
+
 /// How long a refused form waits for the audit entry of an overlapping submission, and how often it
 /// checks.
 pub(super) const FORM_ENTRY_TIMEOUT: Duration = Duration::from_secs(2);

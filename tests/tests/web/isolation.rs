@@ -39,6 +39,16 @@ const PAGES: [&str; 14] = [
     "admin/robots",
 ];
 
+/// Returns a body without the nonces of its forms, which differ in every response.
+fn without_nonces(response: &Response) -> String {
+    let body = text(response);
+    let mut parts = body.split("name=\"nonce\" value=\"");
+    let start = parts.next().unwrap_or_default().to_owned();
+    parts.fold(start, |all, part| {
+        all + part.split_once('"').map_or(part, |(_, rest)| rest)
+    })
+}
+
 /// Every operation of the OpenAPI description as a method and a path. Its examples name `team`.
 fn operations(client: &Client) -> Vec<(String, String)> {
     let mut found = Vec::new();
@@ -136,8 +146,8 @@ fn another_project_changes_no_response() {
     for ((label, before), (_, after)) in before.iter().zip(&after) {
         assert!(after.status < 500, "{label}");
         assert_eq!(
-            (after.status, text(after)),
-            (before.status, text(before)),
+            (after.status, without_nonces(after)),
+            (before.status, without_nonces(before)),
             "{label}"
         );
     }

@@ -8,13 +8,15 @@ use std::sync::Arc;
 
 use actix_web::http::StatusCode;
 use futures::future::LocalBoxFuture;
-use roadstead_cluster::{RequestContext, events};
+use roadstead_cluster::{RequestContext, events, unix_ms};
 use roadstead_proto::rpc::state::Event;
 use tokio::time::{Instant, sleep};
 
 use super::{Visit, WebError};
 use crate::auth::secret::{derive, random};
-use crate::http::limits::{FORM_ENTRY_POLL, FORM_ENTRY_TIMEOUT, FORM_EVENTS_MAX, FORM_EVENTS_STEP};
+use crate::http::limits::{
+    FORM_CLOCK_SKEW_MS, FORM_ENTRY_POLL, FORM_ENTRY_TIMEOUT, FORM_EVENTS_MAX, FORM_EVENTS_STEP,
+};
 use crate::http::session;
 
 /// One page's form with one set of values.
@@ -25,14 +27,14 @@ pub(super) struct Submission {
     mark: String,
     /// The same for the entries of this request alone.
     own_mark: String,
-    /// The last event before the page was rendered.
-    since: u64,
+    /// No entry of this submission is older, in Unix milliseconds.
+    since_ms: u64,
 }
 
 impl Submission {
     /// Returns `None` for a form without a nonce, such as a script sends.
     pub(super) fn of(visit: &Visit<'_>) -> Option<Self> {
-        let (since, _) = visit.field("nonce").split_once('.')?;
+        let (rendered_ms, _) = visit.field("nonce").split_once('.')?;
         let token = visit.field("csrf").as_bytes();
         let secret = session::csrf_source(visit.shared, visit.request, token)?;
         let query = visit.query.encode();
@@ -41,7 +43,7 @@ impl Submission {
         let mark = format!("/{:.16}", derive(&seed, "mark"));
         Some(Self {
             own_mark: format!("/{}{mark}", random::<4>().ok()?),
-            since: since.parse().ok()?,
+            since_ms: (rendered_ms.parse::<u64>().ok()?).saturating_sub(FORM_CLOCK_SKEW_MS),
             mark,
             seed,
         })
@@ -73,8 +75,7 @@ impl Visit<'_> {
     /// Returns the value of `nonce` for the forms of a page. Signing in needs none.
     pub(super) fn new_nonce(&self) -> Option<String> {
         self.user()?;
-        let bounds = self.web.metadata.read_rows(|view| events::bounds(view));
-        Some(format!("{}.{}", bounds.ok()?.last, random::<16>().ok()?))
+        Some(format!("{}.{}", unix_ms(), random::<16>().ok()?))
     }
 
     /// Does the work of a form. Returns `None` if another request has done it. `work` must include
@@ -122,16 +123,19 @@ impl Visit<'_> {
         };
         let bounds = Box::pin(metadata.read(|view| events::bounds(view))).await?;
         let oldest = bounds.last.saturating_sub(FORM_EVENTS_MAX);
-        let mut start = submission.since.max(oldest);
-        while start < bounds.last {
-            let end = bounds.last.min(start + FORM_EVENTS_STEP);
+        let (mut end, mut first) = (bounds.last, None);
+        while end > oldest.max(bounds.trimmed) {
+            let start = end.saturating_sub(FORM_EVENTS_STEP);
             let found = metadata.read_local(|view| events::between(view, start, end))?;
-            if let Some(event) = found.into_iter().find(|it| submission.is_done_by(it)) {
-                return Ok(Some(event));
+            let is_last = found.iter().any(|it| it.at_unix_ms < submission.since_ms);
+            let mut found = found.into_iter();
+            first = found.find(|it| submission.is_done_by(it)).or(first);
+            if is_last {
+                break;
             }
-            start = end;
+            end = start;
             tokio::task::yield_now().await;
         }
-        Ok(None)
+        Ok(first)
     }
 }
