@@ -30,11 +30,11 @@ fn delete(visitor: &mut Visitor, path: &str, subject: &str) -> String {
     response.header("location").to_owned()
 }
 
-/// Submits the form of a page's Undo button.
+/// Submits the form of a page's Undo button as a script would, without its nonce and its origin.
 fn undo(visitor: &mut Visitor, page: &str) -> Response {
     let (before, _) = page.split_once(">Undo</button>").expect("an Undo button");
     let (_, form) = before.rsplit_once("<form").expect("a form");
-    let inputs = form.split("<input").skip(2);
+    let inputs = form.split("<input").skip(4);
     let fields = inputs.map(|input| (attribute(input, "name=\""), attribute(input, "value=\"")));
     visitor.submit(attribute(form, "action=\""), &Vec::from_iter(fields))
 }
