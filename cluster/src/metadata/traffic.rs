@@ -40,6 +40,7 @@ pub fn add(counts: &mut TrafficCounts, more: &TrafficCounts) {
     ] {
         *count = count.saturating_add(added);
     }
+    counts.last_used_day = counts.last_used_day.max(more.last_used_day);
 }
 
 /// Returns the oldest day that is kept.

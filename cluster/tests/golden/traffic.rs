@@ -27,6 +27,7 @@ const COUNTS: TrafficCounts = TrafficCounts {
     saved_bytes: 6,
     background_requests: 7,
     background_bytes: 8,
+    last_used_day: 0,
 };
 
 fn repository(name: &str, accounts: usize) -> Repository {

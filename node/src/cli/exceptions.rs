@@ -72,6 +72,13 @@ impl Change {
         })
     }
 
+    /// Returns whether the change ends the exception for a stored pattern. An addition replaces only
+    /// its equal, and a removal also ends those within its patterns.
+    fn ends(&self, patterns: &[String], stored: &str) -> bool {
+        let contains = |it: &str| self.added.is_none() && wildcard::matches_repository(it, stored);
+        patterns.iter().any(|it| it == stored || contains(it))
+    }
+
     /// Edits the global policy or that of a project. Returns whether the change concerns it.
     fn apply(&self, policy: &mut Policy, project: Option<&str>) -> bool {
         let is_everywhere = self.patterns.is_empty();
@@ -79,19 +86,18 @@ impl Change {
         let mut is_concerned = false;
         for rule in &mut policy.vulnerabilities {
             let mut patterns = self.patterns.clone();
-            patterns.retain(|it| project.is_none_or(|name| is_within(it, name)));
             let before = rule.clone();
             rule.allow
                 .retain(|entry| !(is_everywhere && is_same(entry)));
             rule.scoped_allow.retain_mut(|scoped| {
                 if scoped.allowance.as_ref().is_some_and(is_same) {
-                    let is_kept = |it: &String| !is_everywhere && !patterns.contains(it);
+                    let is_kept = |it: &String| !is_everywhere && !self.ends(&patterns, it);
                     scoped.repositories.retain(is_kept);
                 }
                 !scoped.repositories.is_empty()
             });
             is_concerned |= *rule != before;
-            patterns.retain(|pattern| may_cover(rule, pattern));
+            patterns.retain(|it| project.is_none_or(|name| is_within(it, name)) && may_cover(rule, it));
             if let Some(entry) = self.added.as_ref().filter(|_| !patterns.is_empty()) {
                 push_exception(rule, patterns, entry.clone());
                 is_concerned = true;
@@ -296,7 +302,8 @@ mod tests {
     #[test]
     fn a_removal_narrows_an_exception_or_ends_it() {
         let mut rules = policy(&["**"]);
-        change("a b c", Some("2099-01-01")).apply(&mut rules, None);
+        change("a b c p/x p/y/**", Some("2099-01-01")).apply(&mut rules, None);
+        assert!(change("p p/**", None).apply(&mut rules, None));
         assert!(!change("d", None).apply(&mut rules, None));
         assert!(change("b", None).apply(&mut rules, None));
         assert_eq!(change("", None).scopes(&rules), ["a, c"]);

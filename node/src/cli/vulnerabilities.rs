@@ -262,7 +262,9 @@ fn coverage_of(page: &AffectedPage) -> Coverage {
 /// error.
 fn print_csv(page: &AffectedPage, is_cve: bool, filter: Filter) -> Result<(), CliError> {
     if page.csv.is_empty() {
-        return Err(CliError::general("the node does not support --csv; upgrade it"));
+        return Err(CliError::general(
+            "the node does not support --csv; upgrade it",
+        ));
     }
     super::print_note(&match page.total {
         0 => show_affected(page, is_cve, filter).1,

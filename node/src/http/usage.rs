@@ -11,7 +11,8 @@ use super::observed::Finished;
 use super::request::Query;
 use super::routes::Endpoint;
 use crate::auth::Principal;
-use crate::content::registry::meter::{Served, Use};
+use crate::base::agent::Product;
+use crate::content::registry::meter::{Served, Use, today};
 
 const ANONYMOUS: &str = "(anonymous)";
 const SCANNER: &str = "(scanner)";
@@ -51,8 +52,10 @@ pub(super) fn count(finished: &Finished, status: u16, sent_bytes: u64) {
         _ => return,
     };
     let redirected_bytes = extensions.get().map_or(0, |it: &Redirected| it.0);
+    let agent = super::agent::of(request);
     if matches!(endpoint, Endpoint::Scanner(_))
-        || super::agent::of(request).is_copier()
+        || agent.is_copier()
+        || agent.product == Product::Signer
         || shared.is_watcher(request)
     {
         counts = TrafficCounts {
@@ -62,6 +65,9 @@ pub(super) fn count(finished: &Finished, status: u16, sent_bytes: u64) {
         };
     } else {
         (counts.sent_bytes, counts.redirected_bytes) = (sent_bytes, redirected_bytes);
+        if request.method().is_safe() {
+            counts.last_used_day = today();
+        }
         if extensions.contains::<CacheHit>() {
             counts.saved_bytes = sent_bytes + redirected_bytes;
         }

@@ -51,7 +51,10 @@ fn an_update_of_any_kind_changes_only_what_it_names() {
         }
     }
     admin(&registry, "replication update far --manual=false").expect_exit(0);
-    assert_eq!(document(&registry, "replication", "far").get("manual"), None);
+    assert_eq!(
+        document(&registry, "replication", "far").get("manual"),
+        None
+    );
     admin(&registry, "project update lab --quota 2GiB --owner gus").expect_exit(0);
     let lab = document(&registry, "project", "lab");
     assert_eq!(
@@ -98,6 +101,8 @@ fn an_update_keeps_secrets_until_it_names_them() {
         "robot update robot+ci --grant bank/**:pull --expires never",
     );
     assert_eq!(renewed["expires_at_unix_ms"], 0);
+    let shortened = admin_json(&registry, "robot update ci --expires 1h");
+    assert_eq!(shortened["results"][0]["effect"], "updated");
     let ci = |name| {
         status(
             &registry,
@@ -232,7 +237,9 @@ fn an_exception_goes_into_each_policy_that_the_caller_may_change() {
 fn a_refusal_names_what_works() {
     let registry = fixture::start();
     let olga = login(&registry, "olga");
+    olga.run("project update shop --owner nobody").expect_exit(0);
     for (line, advice) in [
+        ("project remove-member shop olga", "check the name"),
         ("robot create ci --grant shop/**:pull", "`shop+ci`"),
         ("robot rotate ci", "`shop+ci`"),
         ("webhook test ci", "`shop+ci`"),
@@ -271,6 +278,9 @@ fn a_search_of_a_project_includes_the_repository_that_has_its_name() {
     for (seed, name) in (1..).zip(["shop", "shop/app", "shopping/app", "bank/app"]) {
         root.repository(name).push_image("1", seed);
     }
-    let found = admin_json(&registry, "vulnerabilities search CVE-2099-1 --project shop");
+    let found = admin_json(
+        &registry,
+        "vulnerabilities search CVE-2099-1 --project shop",
+    );
     assert_eq!(found["searched"], 2);
 }

@@ -93,6 +93,19 @@ fn an_image_is_one_pull_whatever_its_platforms_and_signatures() {
 }
 
 #[test]
+fn a_client_that_pins_a_platform_has_a_day_of_last_use() {
+    let (clock, registry) = Clock::start(quick(Setup::default()));
+    clock.set_time("2090-01-02 12:00:00");
+    let app = registry.repository("app");
+    let platform = app.push_content(1).manifest;
+    app.put_manifest(platform.digest(), &platform).expect(201);
+    (app.put_manifest("v1", &index(&[platform.descriptor()]))).expect(201);
+    wait_for(&registry, "app --by account", &json!({ "pushes": 1, "last_used": null }));
+    app.get_manifest(platform.digest()).expect(200);
+    wait_for(&registry, "app --by account", &json!({ "last_used": "2090-01-02" }));
+}
+
+#[test]
 fn watchers_replication_and_redirects_are_counted_apart() {
     let redirect = "storage: [{name: redirect, options: {baseurl: 'http://store.test'}}]";
     let setup = quick(Setup::default()).with("access", auth::RULES);
@@ -108,14 +121,16 @@ fn watchers_replication_and_redirects_are_counted_apart() {
     watcher.get_blob(&layer).expect(307);
     let copy = root.request("GET", "manifests/v1");
     (copy.header("user-agent", "roadstead-replication").send()).expect(200);
+    let verification = root.request("GET", "manifests/v1");
+    (verification.header("user-agent", "cosign/v3.0.4").send()).expect(200);
     root.get_blob(&layer).expect(307);
     let expected = json!({
         "pulls": 0,
         "checks": 0,
         "sent_bytes": 0,
         "estimated_redirected_bytes": 2000,
-        "background_requests": 3,
-        "background_bytes": 2000 + 2 * image.manifest.bytes().len(),
+        "background_requests": 4,
+        "background_bytes": 2000 + 3 * image.manifest.bytes().len(),
     });
     wait_for(&registry, "--by account", &expected);
 }
@@ -157,7 +172,7 @@ fn people_see_what_they_may_pull_and_owners_see_accounts() {
         ("gus", "project", vec!["shop"], 2),
         ("gus", "repository", vec!["shop/sdk/go", "shop/web"], 2),
         ("sid", "repository", vec!["shop/sdk/go"], 1),
-        ("mia", "account", vec![], 0),
+        ("mia", "account", vec!["(hidden)"], 2),
         ("olga", "account", vec!["root"], 2),
         ("boris", "account", vec!["root"], 1),
     ] {
@@ -178,8 +193,6 @@ fn people_see_what_they_may_pull_and_owners_see_accounts() {
         ("sid", "by=day", 1, false),
         ("sid", "prefix=shop", 1, false),
         ("gus", "prefix=shop&by=day", 2, true),
-        ("gus", "prefix=bank", 0, false),
-        ("gus", "prefix=shop/we", 0, false),
     ] {
         let report = auth::user(&registry, name).get(&format!("/api/v1/usage?{query}"));
         let total = report.expect(200).json()["total"].take();
@@ -199,6 +212,10 @@ fn people_see_what_they_may_pull_and_owners_see_accounts() {
     }
     let boris = auth::user(&registry, "boris");
     boris.get("/ui/r/shop/web?tab=usage").expect(404);
+    for hidden_or_mistyped in ["shop", "bank/cor"] {
+        let path = format!("/api/v1/usage?prefix={hidden_or_mistyped}&by=account");
+        boris.get(&path).expect(404);
+    }
     for query in [
         "since=yesterday",
         "since=2999-01-01",

@@ -143,9 +143,9 @@ fn a_rule_for_untagged_images_removes_no_tag() {
         "/ui/admin/policy?rule=retention",
     );
     let form = Form::open(&mut admin, page, "Preview");
-    let preview = form
-        .with(&[("keep.last", ""), ("untagged", "7d")])
-        .send(&mut admin);
+    assert_eq!(form.value("keep.last"), "");
+    assert_says(&form.send(&mut admin).expect(400), "would remove every tag");
+    let preview = form.with(&[("untagged", "7d")]).send(&mut admin);
     assert_says(&preview, "would remove nothing");
     let saved = Form::of(&preview, page, "Save rule").submit(&mut admin);
     assert_says(
@@ -168,7 +168,7 @@ fn the_members_page_names_outer_members_and_keeps_an_owner_with_an_account() {
     let leave = Form::open(&mut owner, page, "Remove owner");
     assert_says(
         &leave.send(&mut owner).expect(409),
-        "No other owner has an account",
+        "o other owner has an account",
     );
     assert_eq!(
         api(&client, "projects/shop")["members"]
@@ -184,4 +184,20 @@ fn the_members_page_names_outer_members_and_keeps_an_owner_with_an_account() {
         .expect(200);
     assert_says(&nested, "shop</a> also have access to these repositories");
     assert_says(&nested, "No members of its own");
+}
+
+#[test]
+fn a_confirmation_holds_only_for_the_tags_that_it_showed() {
+    let registry = start();
+    let app = user(&registry, "admin").repository("shop/app");
+    let image = app.push_image("rc1", 1).manifest;
+    let mut admin = sign_in(&registry, "admin");
+    let page = format!("/ui/delete/shop/app@{}", image.digest());
+    let form = Form::open(&mut admin, &page, "Delete image");
+    app.put_manifest("prod", &image).expect(201);
+    let again = form.send(&mut admin).expect(400);
+    assert_says(&again, "has changed since you opened");
+    app.get_manifest("prod").expect(200);
+    Form::of(&again, &page, "Delete image").send(&mut admin).expect(303);
+    app.get_manifest("prod").expect(404);
 }

@@ -147,9 +147,10 @@ fn the_suggested_retention_rule_keeps_releases() {
         format!("{REGISTRY}?rule=retention"),
     );
     let form = admin.get(&path);
-    let keys = ["repositories", "keep.last", "keep.tags"];
+    let keys = ["repositories", "keep.tags"];
     let values = keys.map(|key| attribute(&form, &format!("name=\"{key}\" value")));
-    let fields = Vec::from_iter(keys.into_iter().zip(values.iter().map(String::as_str)));
+    let mut fields = Vec::from_iter(keys.into_iter().zip(values.iter().map(String::as_str)));
+    fields.push(("keep.last", "20"));
     edit(&mut admin, &path, &fields).expect(303);
     run_cli(&registry, &["retention", "run"]).expect_exit(0);
     app.get_manifest("build-0").expect(404);

@@ -56,7 +56,7 @@ impl Site {
     /// Returns the last change of a user. A page that tests a remote does so each time it is shown.
     fn last_change(&self) -> Option<Value> {
         let log = api(&self.admin, "admin/audit");
-        let mut entries = log["items"].as_array().unwrap().iter();
+        let mut entries = log["items"].as_array().expect("an expected response").iter();
         let is_change = |entry: &&Value| {
             matches!(entry["user"].as_str(), Some("admin" | "bob"))
                 && entry["action"] != "admin.TestRemote"
@@ -78,7 +78,7 @@ impl Site {
         let mut pages = thread::scope(|scope| {
             let other = self.overlaps.then(|| scope.spawn(|| submit(1)));
             let mut pages = vec![submit(0)];
-            pages.extend(other.map(|other| other.join().unwrap()));
+            pages.extend(other.map(|other| other.join().expect("an expected response")));
             pages
         });
         let before = self.last_change();
@@ -117,7 +117,7 @@ impl Site {
                 .iter()
                 .all(|it| it.value(field) == forms[0].value(field))
         );
-        self.repeat(forms.last().unwrap(), "were restored");
+        self.repeat(forms.last().expect("an expected response"), "were restored");
     }
 
     fn status(&self, user: &str, secret: &str) -> u16 {
@@ -135,8 +135,8 @@ fn secret(pages: &[Response], prefix: &str) -> String {
     let read = |page| {
         let (_, rest) = text(page)
             .split_once(&format!("data-copy=\"{prefix}"))
-            .unwrap();
-        format!("{prefix}{}", rest.split('"').next().unwrap())
+            .expect("an expected response");
+        format!("{prefix}{}", rest.split('"').next().expect("an expected response"))
     };
     let secrets = Vec::from_iter(pages.iter().map(read));
     assert!(secrets.iter().all(|it| *it == secrets[0]), "{secrets:?}");
@@ -164,8 +164,9 @@ fn robots(site: &mut Site, list: &str, name: &str, link: fn(&str) -> String) {
         [&first, &second].map(|it| site.status(&username, it)),
         [202; 2]
     );
+    let typed = [("confirm", username.trim_start_matches("robot+"))];
     let third = secret(
-        &site.press(&link("rotate"), "Rotate", &[], "rotated"),
+        &site.press(&link("rotate"), "Rotate", &typed, "rotated"),
         "rsr_",
     );
     site.repeat(&rotate, "already submitted");

@@ -2,6 +2,7 @@
 
 use clap::builder::Resettable;
 use clap::{Arg, Id};
+use roadstead_proto::rpc::resources::resource_result::Effect;
 use roadstead_proto::rpc::resources::{Kind, Resource};
 use serde_json::{Value, json};
 
@@ -76,14 +77,16 @@ pub(super) async fn update(
         merge(&mut fields, &named.fields);
         document(&fields)
     };
-    let results = edit::edit(node, kind, &named.name, changed).await?;
+    let mut results = edit::edit(node, kind, &named.name, changed).await?;
     let mut effects = Effects::default();
     if let Some(lifetime) = expires {
         let renewal = robots::renew(node, named.name, lifetime.as_u64()).await?;
         let end = renewal.expires_at_unix_ms;
-        effects
-            .lines
-            .push(format!("expires: {}", robots::expiry(end)));
+        for result in &mut results.results {
+            result.set_effect(Effect::Updated);
+            let summary = format!("{} expires={}", result.summary, robots::expiry(end));
+            summary.trim().clone_into(&mut result.summary);
+        }
         effects.document["expires_at_unix_ms"] = end.into();
     }
     report(output, &results, effects, false)

@@ -13,7 +13,7 @@ use crate::manage::browse::{Grouping, UsageReport, UsageRow};
 /// A column that is shown only if a row has a value for it.
 type Optional = (&'static str, fn(&UsageRow) -> Option<String>);
 
-const OPTIONAL: [Optional; 5] = [
+const OPTIONAL: [Optional; 6] = [
     ("REDIRECTED (EST.)", |it| {
         any_bytes(it.estimated_redirected_bytes)
     }),
@@ -21,6 +21,7 @@ const OPTIONAL: [Optional; 5] = [
     ("BACKGROUND", |it| any_bytes(it.background_bytes)),
     ("STORED", |it| it.stored_bytes.map(size)),
     ("GROWTH", |it| it.growth_bytes.map(growth)),
+    ("LAST USED", |it| it.last_used.clone()),
 ];
 
 #[derive(Debug, Args)]
@@ -73,15 +74,11 @@ fn show(report: &UsageReport) -> String {
     let rows = || report.rows.iter().chain([&report.total]);
     let optional = OPTIONAL.iter();
     let optional = Vec::from_iter(optional.filter(|it| rows().any(|row| it.1(row).is_some())));
-    let (title, note) = match report.by {
-        Grouping::Project => ("PROJECT", ""),
-        Grouping::Repository => ("REPOSITORY", ""),
-        Grouping::Account if report.rows.is_empty() => (
-            "ACCOUNT",
-            " Only operators and a project's owners see its accounts.",
-        ),
-        Grouping::Account => ("ACCOUNT", ""),
-        Grouping::Day => ("DAY", ""),
+    let title = match report.by {
+        Grouping::Project => "PROJECT",
+        Grouping::Repository => "REPOSITORY",
+        Grouping::Account => "ACCOUNT",
+        Grouping::Day => "DAY",
     };
     let mut columns = vec![left(title)];
     columns.extend(["PULLS", "CHECKS", "PUSHES", "SENT"].map(right));
@@ -95,5 +92,5 @@ fn show(report: &UsageReport) -> String {
         cells.extend(values.map(|it| it.unwrap_or_else(|| "-".to_owned())));
         table.row(cells);
     }
-    format!("{table}\nSince {} (UTC).{note}", report.since)
+    format!("{table}\nSince {} (UTC).", report.since)
 }

@@ -3,6 +3,7 @@
 use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
 use askama::Template;
+use roadstead_proto::Algorithm;
 
 use super::{Layout, Visit, WebError, render, with_status};
 
@@ -29,11 +30,23 @@ struct ConfirmPage<'a> {
     question: &'a Question<'a>,
     number: Option<(&'a str, &'a str, String)>,
     is_mismatch: bool,
+    is_outdated: bool,
 }
 
 impl Question<'_> {
     pub(super) fn is_confirmed(&self, visit: &Visit<'_>) -> bool {
         visit.form.get("confirm").map(str::trim) == Some(self.subject)
+    }
+
+    /// Identifies the details, so that an answer holds only for those that the user has seen.
+    fn fingerprint(&self) -> String {
+        Algorithm::Sha256.digest(self.details.join("\n").as_bytes()).to_string()
+    }
+
+    /// Returns whether the details have changed since the form was shown.
+    pub(super) fn is_outdated(&self, visit: &Visit<'_>) -> bool {
+        let shown = visit.form.get("shown");
+        shown.is_some_and(|shown| shown != self.fingerprint())
     }
 
     pub(super) fn ask(&self, visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
@@ -47,6 +60,7 @@ impl Question<'_> {
                 (name, label, value)
             }),
             is_mismatch,
+            is_outdated: self.is_confirmed(visit),
         })?;
         Ok(if is_mismatch {
             with_status(StatusCode::BAD_REQUEST, page)

@@ -141,7 +141,7 @@ async fn delete_images(
         warnings,
         back: &format!("r/{name}"),
     };
-    if !question.is_confirmed(visit) {
+    if !question.is_confirmed(visit) || question.is_outdated(visit) {
         return question.ask(visit);
     }
     let access = visit.shared.registry.policy().write_access()?;

@@ -37,6 +37,7 @@ struct ExceptionPage<'a> {
     /// The value and the label of each scope. The first is selected.
     scopes: Vec<(&'static str, String)>,
     is_new: bool,
+    version: u64,
 }
 
 /// What a page shows beside a finding that a rule counts.
@@ -121,6 +122,7 @@ pub(super) async fn serve(
         until: last_day(current.map_or(suggested, |it| it.expires_at_unix_ms)),
         scopes: scopes(name, current),
         is_new: current.is_none(),
+        version: version(current),
     })
 }
 
@@ -133,6 +135,11 @@ fn current<'a>(visit: &Visit<'_>, ruling: &'a Ruling) -> Option<&'a Exception> {
     let entries = rules.filter_map(|(_, exception)| exception.as_ref());
     let entries = entries.filter(|exception| !exception.is_grace);
     entries.min_by_key(|exception| exception.expires_at_unix_ms)
+}
+
+/// Changes when someone else adds, extends or removes the exception.
+fn version(current: Option<&Exception>) -> u64 {
+    current.map_or(0, |exception| exception.expires_at_unix_ms)
 }
 
 /// Omits the time of day that a file may have given.
@@ -185,6 +192,9 @@ async fn save(
     ruling: &Ruling,
     current: Option<&Exception>,
 ) -> Changed {
+    if visit.form.get("version").is_some() {
+        visit.require_version("version", version(current))?;
+    }
     let entry = match visit.field("action") {
         "remove" => None,
         _ => Some(read_entry(visit, ruling, current)?),

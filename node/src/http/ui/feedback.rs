@@ -110,8 +110,14 @@ impl<'a> Feedback<'a> {
         submitted.filter(|_| is_kept).unwrap_or(current)
     }
 
-    /// Makes a form of several fields show the other change, which the user's input would hide.
+    /// Makes a form of several fields show the other change, which the user's input would hide. The
+    /// notice repeats the text that would take long to type again.
     pub(super) fn forget_if_stale(&mut self) {
+        for name in ["description", "members"] {
+            if let Some(text) = self.visit.form.given(name).filter(|_| self.is_stale()) {
+                self.errors.push(format!("You had entered as the {name}: {text}"));
+            }
+        }
         self.keeps_input &= !self.is_stale();
     }
 

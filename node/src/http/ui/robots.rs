@@ -121,6 +121,8 @@ pub(super) async fn rotation<'a>(
     Ok(Question {
         warnings: Vec::from_iter(warning.as_deref().map(super::format::sentence)),
         consequence: "The current secret and its tokens stop working after the overlap. With 0, they stop immediately.",
+        // The deployed secret may still be the previous one.
+        is_typed: warning.is_some(),
         number: Some(("overlap", "Overlap in hours", 0)),
         ..question("Rotate secret", name, back)
     })

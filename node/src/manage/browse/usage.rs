@@ -81,7 +81,10 @@ impl Browser {
     ) -> Result<UsageReport, Error> {
         self.metadata.require_feature_level(level::TRAFFIC).await?;
         let reader = Reader::new(principal.clone(), self.metadata.resources()?);
-        self.read(move |view| report(view, &reader, &query)).await
+        let prefix = query.prefix.parse::<RepositoryName>();
+        let found = self.read(move |view| report(view, &reader, &query)).await?;
+        let unknown = || prefix.map_or_else(RegistryError::NameInvalid, RegistryError::NameUnknown);
+        Ok(found.ok_or_else(unknown)?)
     }
 }
 
@@ -93,7 +96,8 @@ struct Survey<'a> {
     reach: Reach,
 }
 
-fn report(view: &dyn View, reader: &Reader, query: &UsageQuery) -> Result<UsageReport, Fault> {
+/// Returns `None` for a name that selects nothing, whose zeros would mean that nobody uses it.
+fn report(view: &dyn View, reader: &Reader, query: &UsageQuery) -> Result<Option<UsageReport>, Fault> {
     let ending = if query.is_repository { "" } else { "*" };
     let survey = Survey {
         view,
@@ -109,18 +113,34 @@ fn report(view: &dyn View, reader: &Reader, query: &UsageQuery) -> Result<UsageR
         Grouping::Day => survey.by_day(&whole)?,
         _ => survey.by_name()?,
     };
-    Ok(UsageReport {
+    if total == TrafficCounts::default() && !survey.has_subject()? {
+        return Ok(None);
+    }
+    Ok(Some(UsageReport {
         since: document::date(query.since),
         by: query.by,
         total: survey.with_size(UsageRow::new("(total)".to_owned(), &total), &whole)?,
         rows,
-    })
+    }))
 }
 
 impl Survey<'_> {
     fn access(&self, repository: &str) -> Option<Access> {
         let is_selected = self.query.selects(repository);
         is_selected.then(|| self.reader.access(repository, self.query.by))?
+    }
+
+    /// Returns whether the query names the registry, a project or a repository that the reader sees.
+    fn has_subject(&self) -> Result<bool, Fault> {
+        let prefix = &self.query.prefix;
+        let mut is_found = prefix.is_empty() || self.reader.sees_project(prefix);
+        let repositories = (Table::Repositories, [].as_slice());
+        walk_within(self.view, &self.reach, repositories, |[name], _| {
+            is_found = is_found
+                || self.access(name).is_some() && read::repository(self.view, name)?.is_some();
+            Ok(())
+        })?;
+        Ok(is_found)
     }
 
     /// Visits the traffic that the reader may see in a period, with the name of its group.

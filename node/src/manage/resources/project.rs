@@ -76,6 +76,15 @@ impl Handler for Projects {
         if *project != with_policy {
             context.require(Operation::ChangeProject, Some(name))?;
         }
+        if !context.is_admin()
+            && context.is_edit(Kind::Project, name)
+            && has_owner_with_account(context, current)?
+            && !has_owner_with_account(context, project)?
+        {
+            let message = "no other owner has an account; check the name, or wait until that \
+                           person has signed in";
+            return Err(ResourceError::Conflict(message.to_owned()));
+        }
         Ok(())
     }
 
@@ -91,6 +100,17 @@ impl Handler for Projects {
     fn prefixes(&self, resource: &Resource) -> Vec<String> {
         vec![resource.name.clone()]
     }
+}
+
+fn has_owner_with_account(context: &Context<'_>, project: &Project) -> Result<bool, ResourceError> {
+    for owner in project.members.iter().filter(|member| is_owner(member)) {
+        let users = context.resources.unknown_names(Kind::User, [&owner.user])?;
+        let groups = context.resources.unknown_names(Kind::Group, [&owner.group])?;
+        if users.is_empty() && groups.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Turns an administrator's document into the project to store.

@@ -27,7 +27,7 @@ const RETENTION: &[Field] = &[
         .hint("Such as `build-*` or `/^pr-\\d+$/`. Leave it empty to apply the rule to every tag"),
     Field::new("except", "Except these tags", Input::List),
     VERSIONS,
-    Field::new("keep.last", "Keep the newest", Input::Number).hint("In each repository"),
+    Field::new("keep.last", "Keep the newest", Input::Number).hint("In each repository, such as `20`"),
     Field::new(
         "keep.order",
         "Newest by",
@@ -156,9 +156,7 @@ impl Section {
     /// Returns the rule that a new form suggests, without its repositories.
     pub(super) fn suggestion(self) -> Value {
         match self {
-            Self::Retention => {
-                json!({ "keep": { "last": 20, "count": "images", "tags": RELEASE_TAGS } })
-            }
+            Self::Retention => json!({ "keep": { "count": "images", "tags": RELEASE_TAGS } }),
             Self::Immutability => json!({ "tags": ["v*"] }),
             Self::Vulnerabilities => json!({ "deny": "critical" }),
         }
@@ -206,14 +204,11 @@ impl Section {
             keep.remove("count");
         }
         // The suggested tags only add to what is kept. Alone, they would remove all other tags.
-        if is_suggestion
-            && rule["keep"] == json!({ "tags": RELEASE_TAGS })
-            && !rule["untagged"].is_null()
-        {
+        if is_suggestion && rule["keep"] == json!({ "tags": RELEASE_TAGS }) {
             rule["keep"] = json!({});
         }
         if rule["keep"] == json!({}) && rule["untagged"].is_null() {
-            let message = "the rule would remove every tag; fill in at least one thing to keep";
+            let message = "the rule would remove every tag; fill in at least one thing to keep, besides the suggested tags";
             return Err(WebError::BadRequest(message.to_owned()));
         }
         let read = policy_from_text(&json!({ self.key(): [rule] }).to_string());

@@ -49,7 +49,6 @@ struct Row {
 
 pub(super) async fn serve(frame: &Frame<'_>) -> Result<HttpResponse, WebError> {
     let change = frame.change(|project| {
-        let had_account = has_owner_with_account(frame.visit, project)?;
         edit(frame.visit, project)?;
         if !frame.allows(Operation::ChangeProject) || frame.allows(Operation::Reassign) {
             return Ok(());
@@ -57,11 +56,6 @@ pub(super) async fn serve(frame: &Frame<'_>) -> Result<HttpResponse, WebError> {
         // `Resources` would keep the previous owners, which a form should not report as saved.
         if !project.members.iter().any(is_owner) {
             let message = "the project needs an owner; add another one first";
-            return Err(WebError::Conflict(message.to_owned()));
-        }
-        if had_account && !has_owner_with_account(frame.visit, project)? {
-            let message = "no other owner has an account; check the name, or wait until that \
-                           person has signed in";
             return Err(WebError::Conflict(message.to_owned()));
         }
         Ok(())
@@ -116,18 +110,6 @@ pub(super) async fn serve(frame: &Frame<'_>) -> Result<HttpResponse, WebError> {
 
 fn is_owner(member: &Member) -> bool {
     member.role() == ProjectRole::Owner
-}
-
-fn has_owner_with_account(visit: &Visit<'_>, project: &Project) -> Result<bool, WebError> {
-    let resources = &visit.web.resources;
-    for owner in project.members.iter().filter(|member| is_owner(member)) {
-        let users = resources.unknown_names(Kind::User, [&owner.user])?;
-        let groups = resources.unknown_names(Kind::Group, [&owner.group])?;
-        if users.is_empty() && groups.is_empty() {
-            return Ok(true);
-        }
-    }
-    Ok(false)
 }
 
 /// A form names a member by its position, which the project's version pins.

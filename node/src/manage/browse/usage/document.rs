@@ -11,7 +11,7 @@ use crate::manage::browse::Error;
 use crate::manage::browse::overview::csv::text;
 
 const COLUMNS: &str = "pulls,checks,pushes,sent_bytes,estimated_redirected_bytes,saved_bytes,\
-    background_requests,background_bytes,stored_bytes,growth_bytes";
+    background_requests,background_bytes,stored_bytes,growth_bytes,last_used";
 
 /// What the rows of a usage report stand for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -47,14 +47,16 @@ pub(crate) struct UsageRow {
     pub(crate) estimated_redirected_bytes: u64,
     /// The sent and redirected bytes that a cache served without its upstream.
     pub(crate) saved_bytes: u64,
-    /// The manifest requests of watchers and replication, which count nowhere else.
+    /// The manifest requests of watchers, signers and replication, which count nowhere else.
     pub(crate) background_requests: u64,
-    /// The bytes for scanners, watchers and replication, which count nowhere else.
+    /// The bytes for scanners, watchers, signers and replication, which count nowhere else.
     pub(crate) background_bytes: u64,
     /// The size now, or at the end of the row's day.
     pub(crate) stored_bytes: Option<u64>,
     /// The change in size since the report's first day that has a recorded size.
     pub(crate) growth_bytes: Option<i64>,
+    /// The last day of a pull, a check or a download of any part of an image.
+    pub(crate) last_used: Option<String>,
 }
 
 pub(super) fn date(day: u64) -> String {
@@ -90,6 +92,7 @@ impl UsageRow {
             background_bytes: counts.background_bytes,
             stored_bytes: None,
             growth_bytes: None,
+            last_used: (counts.last_used_day > 0).then(|| date(counts.last_used_day)),
         }
     }
 
@@ -124,7 +127,8 @@ impl UsageReport {
             let growth = row
                 .growth_bytes
                 .map_or_else(String::new, |it| it.to_string());
-            lines.push(format!("{name},{counts},{stored},{growth}"));
+            let used = row.last_used.as_deref().unwrap_or_default();
+            lines.push(format!("{name},{counts},{stored},{growth},{used}"));
         }
         lines.join("\r\n") + "\r\n"
     }

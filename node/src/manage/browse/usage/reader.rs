@@ -11,6 +11,10 @@ use crate::config::Action;
 use crate::content::registry::meter::DAY_MS;
 use crate::manage::resources::{Operation, allows};
 
+/// The row of the accounts that only an owner or an operator may see. Without it, a repository in use
+/// would look unused.
+const HIDDEN_ACCOUNTS: &str = "(hidden)";
+
 pub(super) struct Reader {
     principal: Principal,
     resources: Arc<Snapshot>,
@@ -47,6 +51,11 @@ impl Reader {
         names.find(|name| allows(&self.principal, operation, Some(name)))
     }
 
+    pub(super) fn sees_project(&self, name: &str) -> bool {
+        self.resources.project(name).is_some()
+            && allows(&self.principal, Operation::ViewProject, Some(name))
+    }
+
     /// Access through a project does not reach back to an earlier owner of the name.
     fn first_day_in_project(&self, name: &str) -> u64 {
         let projects = self.resources.projects_of(name);
@@ -72,8 +81,10 @@ impl Reader {
             }
             // Whoever may read the audit log learns the same names from it.
             Grouping::Account if allows(&self.principal, Operation::ReadAudit, None) => None,
+            Grouping::Account if self.project(repository, Operation::ReadAudit).is_none() => {
+                Some(HIDDEN_ACCOUNTS)
+            }
             Grouping::Account => {
-                self.project(repository, Operation::ReadAudit)?;
                 first_day = self.first_day_in_project(repository);
                 None
             }
