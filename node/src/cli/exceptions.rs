@@ -97,7 +97,8 @@ impl Change {
                 !scoped.repositories.is_empty()
             });
             is_concerned |= *rule != before;
-            patterns.retain(|it| project.is_none_or(|name| is_within(it, name)) && may_cover(rule, it));
+            patterns
+                .retain(|it| project.is_none_or(|name| is_within(it, name)) && may_cover(rule, it));
             if let Some(entry) = self.added.as_ref().filter(|_| !patterns.is_empty()) {
                 push_exception(rule, patterns, entry.clone());
                 is_concerned = true;

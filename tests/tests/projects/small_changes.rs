@@ -237,7 +237,8 @@ fn an_exception_goes_into_each_policy_that_the_caller_may_change() {
 fn a_refusal_names_what_works() {
     let registry = fixture::start();
     let olga = login(&registry, "olga");
-    olga.run("project update shop --owner nobody").expect_exit(0);
+    olga.run("project update shop --owner nobody")
+        .expect_exit(0);
     for (line, advice) in [
         ("project remove-member shop olga", "check the name"),
         ("robot create ci --grant shop/**:pull", "`shop+ci`"),

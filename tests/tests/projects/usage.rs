@@ -100,9 +100,17 @@ fn a_client_that_pins_a_platform_has_a_day_of_last_use() {
     let platform = app.push_content(1).manifest;
     app.put_manifest(platform.digest(), &platform).expect(201);
     (app.put_manifest("v1", &index(&[platform.descriptor()]))).expect(201);
-    wait_for(&registry, "app --by account", &json!({ "pushes": 1, "last_used": null }));
+    wait_for(
+        &registry,
+        "app --by account",
+        &json!({ "pushes": 1, "last_used": null }),
+    );
     app.get_manifest(platform.digest()).expect(200);
-    wait_for(&registry, "app --by account", &json!({ "last_used": "2090-01-02" }));
+    wait_for(
+        &registry,
+        "app --by account",
+        &json!({ "last_used": "2090-01-02" }),
+    );
 }
 
 #[test]

@@ -198,6 +198,8 @@ fn a_confirmation_holds_only_for_the_tags_that_it_showed() {
     let again = form.send(&mut admin).expect(400);
     assert_says(&again, "has changed since you opened");
     app.get_manifest("prod").expect(200);
-    Form::of(&again, &page, "Delete image").send(&mut admin).expect(303);
+    Form::of(&again, &page, "Delete image")
+        .send(&mut admin)
+        .expect(303);
     app.get_manifest("prod").expect(404);
 }

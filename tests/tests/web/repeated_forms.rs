@@ -56,7 +56,10 @@ impl Site {
     /// Returns the last change of a user. A page that tests a remote does so each time it is shown.
     fn last_change(&self) -> Option<Value> {
         let log = api(&self.admin, "admin/audit");
-        let mut entries = log["items"].as_array().expect("an expected response").iter();
+        let mut entries = log["items"]
+            .as_array()
+            .expect("an expected response")
+            .iter();
         let is_change = |entry: &&Value| {
             matches!(entry["user"].as_str(), Some("admin" | "bob"))
                 && entry["action"] != "admin.TestRemote"
@@ -136,7 +139,10 @@ fn secret(pages: &[Response], prefix: &str) -> String {
         let (_, rest) = text(page)
             .split_once(&format!("data-copy=\"{prefix}"))
             .expect("an expected response");
-        format!("{prefix}{}", rest.split('"').next().expect("an expected response"))
+        format!(
+            "{prefix}{}",
+            rest.split('"').next().expect("an expected response")
+        )
     };
     let secrets = Vec::from_iter(pages.iter().map(read));
     assert!(secrets.iter().all(|it| *it == secrets[0]), "{secrets:?}");

@@ -40,7 +40,9 @@ impl Question<'_> {
 
     /// Identifies the details, so that an answer holds only for those that the user has seen.
     fn fingerprint(&self) -> String {
-        Algorithm::Sha256.digest(self.details.join("\n").as_bytes()).to_string()
+        Algorithm::Sha256
+            .digest(self.details.join("\n").as_bytes())
+            .to_string()
     }
 
     /// Returns whether the details have changed since the form was shown.

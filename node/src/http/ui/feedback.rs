@@ -115,7 +115,8 @@ impl<'a> Feedback<'a> {
     pub(super) fn forget_if_stale(&mut self) {
         for name in ["description", "members"] {
             if let Some(text) = self.visit.form.given(name).filter(|_| self.is_stale()) {
-                self.errors.push(format!("You had entered as the {name}: {text}"));
+                self.errors
+                    .push(format!("You had entered as the {name}: {text}"));
             }
         }
         self.keeps_input &= !self.is_stale();

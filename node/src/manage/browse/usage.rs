@@ -97,7 +97,11 @@ struct Survey<'a> {
 }
 
 /// Returns `None` for a name that selects nothing, whose zeros would mean that nobody uses it.
-fn report(view: &dyn View, reader: &Reader, query: &UsageQuery) -> Result<Option<UsageReport>, Fault> {
+fn report(
+    view: &dyn View,
+    reader: &Reader,
+    query: &UsageQuery,
+) -> Result<Option<UsageReport>, Fault> {
     let ending = if query.is_repository { "" } else { "*" };
     let survey = Survey {
         view,

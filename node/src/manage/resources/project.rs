@@ -105,7 +105,9 @@ impl Handler for Projects {
 fn has_owner_with_account(context: &Context<'_>, project: &Project) -> Result<bool, ResourceError> {
     for owner in project.members.iter().filter(|member| is_owner(member)) {
         let users = context.resources.unknown_names(Kind::User, [&owner.user])?;
-        let groups = context.resources.unknown_names(Kind::Group, [&owner.group])?;
+        let groups = context
+            .resources
+            .unknown_names(Kind::Group, [&owner.group])?;
         if users.is_empty() && groups.is_empty() {
             return Ok(true);
         }

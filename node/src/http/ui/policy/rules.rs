@@ -27,7 +27,8 @@ const RETENTION: &[Field] = &[
         .hint("Such as `build-*` or `/^pr-\\d+$/`. Leave it empty to apply the rule to every tag"),
     Field::new("except", "Except these tags", Input::List),
     VERSIONS,
-    Field::new("keep.last", "Keep the newest", Input::Number).hint("In each repository, such as `20`"),
+    Field::new("keep.last", "Keep the newest", Input::Number)
+        .hint("In each repository, such as `20`"),
     Field::new(
         "keep.order",
         "Newest by",
