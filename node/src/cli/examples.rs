@@ -30,7 +30,7 @@ project remove-member shop bob
 group list
 group show developers
 group create developers --member alice --member ldap:bob
-group update developers --description 'All developers'
+group update developers --description Developers
 group delete developers
 group add-member developers carol
 group remove-member developers carol
@@ -109,7 +109,7 @@ retention run
 usage team
 usage --since 30d --by project
 audit list --repository team/app --since 24h
-policy add-exception CVE-2021-44228 --project shop --until 2027-03-01 --reason 'not reachable'
+policy add-exception CVE-2021-44228 --project shop --until 2027-03-01 --reason unreachable
 policy remove-exception CVE-2021-44228
 webhook list
 webhook show shop+ci

@@ -35,7 +35,7 @@ fn an_update_of_any_kind_changes_only_what_it_names() {
             "remoteurl",
             json!(format!("{url}/other")),
         ),
-        ("--delete", "delete", json!(true)),
+        ("--tag v*", "tags", json!(["v*"])),
     ];
     for ((noun, name, flags), (change, key, value)) in KINDS.into_iter().zip(changes) {
         let run = |line: String| admin(&registry, &format!("{noun} {line}").replace("URL", &url));
@@ -281,7 +281,7 @@ fn a_search_of_a_project_includes_the_repository_that_has_its_name() {
     }
     let found = admin_json(
         &registry,
-        "vulnerabilities search CVE-2099-1 --project shop",
+        "vulnerabilities search CVE-2099-0001 --project shop",
     );
     assert_eq!(found["searched"], 2);
 }

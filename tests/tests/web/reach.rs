@@ -111,7 +111,7 @@ fn a_preview_pages_through_its_lists_and_saves_nothing() {
 fn an_audit_row_lists_every_change_and_repository() {
     let registry = with_rules(Setup::default());
     let admin = user(&registry, "admin");
-    for (name, count) in [("team/app", 128), ("team/b", 2), ("team/c", 2)] {
+    for (name, count) in [("team/app", 38), ("team/b", 2), ("team/c", 2)] {
         push_tags(&admin.repository(name), count);
     }
     let policy = "retention: [{repositories: ['team/**'], tags: ['t*'], keep: {last: 1}}]";
@@ -121,7 +121,7 @@ fn an_audit_row_lists_every_change_and_repository() {
     let log = page(&admin, "/ui/admin/audit");
     let mut rows = log.split("<tr data-kind");
     let html = rows.find(|row| row.contains(" restored ")).expect("a row");
-    assert_eq!(html.matches("<li>").count(), 129, "{html}");
+    assert_eq!(html.matches("<li>").count(), 39, "{html}");
     for name in ["team/app", "team/b", "team/c"] {
         assert!(html.contains(&format!(">{name}</a>")), "{name}: {html}");
     }

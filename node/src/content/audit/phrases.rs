@@ -26,6 +26,7 @@ const CALLS: &[(&str, &str)] = &[
     ("CopyRepositories", "start to copy the repositories of {source} to {target}"),
     ("CreatePersonalToken", "create a personal token"),
     ("CreateRobot", "create the robot {robot}"),
+    ("CreateToken", "ask for a personal token"),
     ("DeleteImages", "delete {images}"),
     ("DeleteRepository", "ask to delete the repository {repository}"),
     ("DeleteResource", "delete the {kind} {name}"),

@@ -141,6 +141,10 @@ async fn delete_images(
         warnings,
         back: &format!("r/{name}"),
     };
+    if question.is_outdated(visit) && visit.earlier_entry().await?.is_some() {
+        // An overlapping request with this form has made the difference, and `once` reports its result.
+        return Err(WebError::Conflict("the deletion has begun".to_owned()));
+    }
     if !question.is_confirmed(visit) || question.is_outdated(visit) {
         return question.ask(visit);
     }
