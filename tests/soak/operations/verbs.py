@@ -68,11 +68,11 @@ def update_and_token(team: Team) -> Iterator[None]:
     robot = team.robot("create")
     created = team.run("token", "create", name, "--grant", f"{name}/**:pull", "--output=json")
     token = basic("token", json.loads(created.stdout)["secret"])
-    expected = {**site.json("project", "show", name), "description": "updated"}
+    expected = {**site.json("get", "project", name), "description": "updated"}
     team.run("project", "update", name, "--description=updated")
     team.run("robot", "update", f"{name}+ci", "--disabled")
     yield
-    now = site.json("project", "show", name)
+    now = site.json("get", "project", name)
     require(now == expected, f"an update turned {name} into {now}, not {expected}")
     team.expect("the disabled robot", robot, path, UNKNOWN)
     team.expect("the token", token, path, ALLOWED)
