@@ -114,7 +114,7 @@ fn an_audit_row_lists_every_change_and_repository() {
     for (name, count) in [("team/app", 38), ("team/b", 2), ("team/c", 2)] {
         push_tags(&admin.repository(name), count);
     }
-    let policy = "retention: [{repositories: ['team/**'], tags: ['t*'], keep: {last: 1}}]";
+    let policy = "retention: [{repositories: ['team/**'], tags: ['t*'], keep: {tags: [t0]}}]";
     apply_policy(&registry, policy);
     let run = run_cli_json(&registry, &["retention", "run"])["run"].to_string();
     run_cli(&registry, &["trash", "restore", "--run", &run]).expect_exit(0);
