@@ -39,6 +39,7 @@ pub(crate) mod robots;
 pub(crate) mod rules;
 mod scope;
 pub(crate) mod secret;
+mod sieve;
 pub(crate) mod sources;
 pub(crate) mod standing;
 #[cfg(test)]

@@ -27,7 +27,7 @@ use url::Url;
 
 use crate::checkpoint::Checkpoint;
 use crate::error::{Error, Result};
-use crate::limits::{BATCHES_MAX, DELETE_STALL_TIMEOUT, DIRECT_AFTER_BYTES, MARKER_BYTES_MAX};
+use crate::limits::{BATCHES_MAX, DELETE_STALL_TIMEOUT, MARKER_BYTES_MAX};
 use crate::marker::Marker;
 use crate::path::{ARCHIVE_PREFIX, ObjectKey};
 use crate::store::{BlobReader, BlobStore, BlobWriter, ObjectInfo};
@@ -102,7 +102,6 @@ impl Filesystem {
             permits: Permits {
                 batches: Arc::new(Semaphore::new(BATCHES_MAX)),
                 direct: Arc::new(direct),
-                direct_after_bytes: DIRECT_AFTER_BYTES,
             },
         })
     }

@@ -61,6 +61,7 @@ mod mutex;
 mod parts;
 pub mod path;
 pub mod proxy;
+pub mod read_ahead;
 mod remote;
 mod rest;
 pub mod s3;

@@ -239,9 +239,9 @@ pub(crate) const WRITEBACK_BYTES: u64 = 4 << 20;
 /// many bytes are copied to a new key.
 pub(crate) const SEALED_FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Bytes at the start of a file that are written through the page cache, because a deployment
-/// usually follows a push. Nearly all layers are smaller, except those of models.
-pub(crate) const DIRECT_AFTER_BYTES: u64 = 512 << 20;
+/// Bytes at the start of a file that are written through the page cache. For a smaller blob, new
+/// buffers would cost as much as the pages.
+pub(crate) const DIRECT_AFTER_BYTES: u64 = 2 << 20;
 
 /// Bytes per direct write. Each write waits for the disk, so a smaller one would limit throughput.
 pub(crate) const DIRECT_BATCH_BYTES: usize = 2 << 20;

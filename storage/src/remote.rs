@@ -10,6 +10,7 @@ use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
 use url::Url;
 
 use crate::checkpoint::Checkpoint;
@@ -21,7 +22,6 @@ use crate::path::{MARKER_KEY, ObjectKey};
 use crate::store::{BlobReader, BlobStore, BlobWriter, ObjectInfo};
 
 mod deletion;
-mod read_ahead;
 mod reader;
 mod unreadable;
 
@@ -212,28 +212,8 @@ impl Remote {
         action: &str,
         requests: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Result<T> {
-        let task = AbortOnDrop(self.runtime.spawn(requests));
+        let task = AbortOnDropHandle::new(self.runtime.spawn(requests));
         crate::parts::joined(action, task.await)
-    }
-}
-
-/// A task that is aborted when its result is no longer needed.
-struct AbortOnDrop<T>(tokio::task::JoinHandle<T>);
-
-impl<T> Future for AbortOnDrop<T> {
-    type Output = std::result::Result<T, tokio::task::JoinError>;
-
-    fn poll(
-        mut self: std::pin::Pin<&mut Self>,
-        context: &mut std::task::Context<'_>,
-    ) -> std::task::Poll<Self::Output> {
-        std::pin::Pin::new(&mut self.0).poll(context)
-    }
-}
-
-impl<T> Drop for AbortOnDrop<T> {
-    fn drop(&mut self) {
-        self.0.abort();
     }
 }
 

@@ -16,6 +16,7 @@ mod listings;
 mod lockout;
 mod offline;
 mod pairs;
+mod parts;
 mod platforms;
 mod profiles;
 mod pull;

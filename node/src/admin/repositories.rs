@@ -21,13 +21,13 @@ pub(super) async fn list(
     reader: &Principal,
     request: &ListRepositoriesRequest,
 ) -> Result<RepositoryPage, Status> {
-    let length = page_length(request.limit);
+    let (length, sieve) = (page_length(request.limit), reader.sieve(Action::Pull));
     let (mut found, mut next) = (Vec::new(), Some(request.last.clone()));
     while let Some(last) = next.filter(|_| found.len() <= length) {
         let page = repositories::list(&tools.metadata, &last, super::ADMINISTRATION_PAGE + 1).await;
         let page = page.map_err(|error| status::of(&error))?;
         next = page.last().map(|it| it.0.clone());
-        found.extend(page.into_iter().filter(|it| reader.may_list(&it.0)));
+        found.extend(page.into_iter().filter(|it| sieve.may_list(&it.0)));
     }
     let (found, has_more) = truncate_page(found, length);
     let repositories = found.into_iter().map(|(name, row)| Repository {

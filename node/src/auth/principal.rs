@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use roadstead_cluster::metadata::review::Withheld;
 use roadstead_cluster::resources::{Snapshot, project_of};
-use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::resources::Kind;
+use roadstead_proto::{RepositoryGlob, RepositoryName};
 
 use super::AuthError;
 use super::accounts::Login;
@@ -260,7 +260,8 @@ impl Principal {
     /// Whether anonymous clients may pull from the repository.
     pub(crate) fn is_public(&self, repository: &str) -> bool {
         let rules = self.rules.as_ref();
-        rules.is_some_and(|rules| rules.allow(None, None, Action::Pull, repository))
+        let mut grants = rules.into_iter().flat_map(|it| it.grants_to(None, None));
+        grants.any(|it| it.allows(Action::Pull, repository))
             || (self.standing()).is_some_and(|it| it.anonymous().allows(Action::Pull, repository))
     }
 
@@ -284,11 +285,6 @@ impl Principal {
         robot.and_then(|name| project_of(Kind::Robot, name)) == Some(entry.name())
             || standing.sees(project)
             || standing.memberships(project).next().is_some()
-    }
-
-    /// Whether a listing may show the repository's name.
-    pub(crate) fn may_list(&self, repository: &str) -> bool {
-        self.is_granted(Action::Pull, repository) && self.has_scope("registry", "catalog", "*")
     }
 
     pub(crate) fn check(&self, requirement: &Requirement<'_>) -> Result<(), AuthError> {
@@ -341,22 +337,31 @@ impl Principal {
     }
 
     pub(super) fn is_granted_by_rules(&self, action: Action, repository: &str) -> bool {
-        match (&self.identity, &self.rules) {
-            (Identity::Robot(robot), rules) => {
-                robot
-                    .grants
-                    .iter()
-                    .any(|grant| grant.allows(action, repository))
-                    || rules
-                        .as_ref()
-                        .is_some_and(|rules| rules.allow(None, None, action, repository))
-            }
-            (Identity::User(user), Some(rules)) => {
-                rules.allow(Some(user), self.resources.as_deref(), action, repository)
-            }
-            (Identity::Anonymous, Some(rules)) => rules.allow(None, None, action, repository),
-            (Identity::User(_) | Identity::Anonymous, None) => action != Action::Admin,
+        match self.patterns(action) {
+            Some(mut patterns) => patterns.any(|it| it.matches(repository)),
+            None => action != Action::Admin,
         }
+    }
+
+    /// Returns the repositories in which the access rules, or a robot's own grants, allow an action.
+    /// `None` if neither limits the client.
+    pub(super) fn patterns(&self, action: Action) -> Option<impl Iterator<Item = &RepositoryGlob>> {
+        let (user, own) = match &self.identity {
+            Identity::Robot(robot) => (None, &robot.grants[..]),
+            _ if self.rules.is_none() => return None,
+            Identity::User(user) => (Some(&**user), &[][..]),
+            Identity::Anonymous => (None, &[][..]),
+        };
+        let resources = self.resources.as_deref();
+        let applying = self
+            .rules
+            .iter()
+            .flat_map(move |it| it.grants_to(user, resources));
+        let grants = own
+            .iter()
+            .chain(applying)
+            .filter(move |it| it.includes(action));
+        Some(grants.flat_map(|it| &it.repositories))
     }
 
     pub(super) fn is_in_scope(&self, action: Action, repository: &str) -> bool {
@@ -364,7 +369,7 @@ impl Principal {
         has(action) && (action != Action::Push || has(Action::Pull))
     }
 
-    fn has_scope(&self, kind: &str, name: &str, action: &str) -> bool {
+    pub(super) fn has_scope(&self, kind: &str, name: &str, action: &str) -> bool {
         self.token.as_ref().is_none_or(|token| {
             token
                 .access

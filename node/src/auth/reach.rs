@@ -3,28 +3,15 @@
 use roadstead_cluster::metadata::Reach;
 
 use super::Principal;
-use super::principal::Identity;
 use super::projects::role_for;
-use crate::config::{Action, Grant};
+use crate::config::Action;
 
 impl Principal {
     /// Returns ranges that contain every repository for which [`Self::may`] allows the action.
     pub(crate) fn reach(&self, action: Action) -> Reach {
-        let (user, robot) = match &self.identity {
-            Identity::Robot(robot) => (None, Some(robot)),
-            _ if self.rules.is_none() => return Reach::everything(),
-            Identity::User(user) => (Some(&**user), None),
-            Identity::Anonymous => (None, None),
+        let Some(globs) = self.patterns(action) else {
+            return Reach::everything();
         };
-        let mut grants: Vec<&Grant> = robot.iter().flat_map(|it| it.grants.iter()).collect();
-        if let Some(rules) = &self.rules {
-            let resources = self.resources.as_deref();
-            let applying =
-                (rules.list.iter()).filter(|it| rules.subject(it, user, resources).is_some());
-            grants.extend(applying.map(|it| &it.grant));
-        }
-        grants.retain(|it| it.includes(action));
-        let globs = grants.iter().flat_map(|it| &it.repositories);
         let mut patterns = Vec::from_iter(globs.map(|it| it.as_str().to_owned()));
         let standing = self.standing();
         let Some(standing) = standing.filter(|_| !patterns.iter().any(|it| it.starts_with('*')))

@@ -132,15 +132,14 @@ impl Rules {
         held.map(|binding| binding.role).max()
     }
 
-    pub(crate) fn allow(
-        &self,
-        user: Option<&User>,
-        resources: Option<&Snapshot>,
-        action: Action,
-        repository: &str,
-    ) -> bool {
-        self.list.iter().any(|rule| {
-            self.subject(rule, user, resources).is_some() && rule.grant.allows(action, repository)
-        })
+    /// The grants of the rules that apply to `user`.
+    pub(super) fn grants_to<'a>(
+        &'a self,
+        user: Option<&'a User>,
+        resources: Option<&'a Snapshot>,
+    ) -> impl Iterator<Item = &'a Grant> {
+        let rules = self.list.iter();
+        let applying = rules.filter(move |it| self.subject(it, user, resources).is_some());
+        applying.map(|it| &it.grant)
     }
 }

@@ -16,6 +16,7 @@ mod lists;
 mod manifests;
 pub(crate) mod mirror;
 mod pair;
+mod parts;
 mod referrers;
 mod response;
 pub(crate) mod retention;
@@ -165,6 +166,8 @@ struct Memory {
     /// The end of the last `Retry-After`. Docker Hub limits manifests but keeps serving blobs.
     manifests_resume: Mutex<Instant>,
     others_resume: Mutex<Instant>,
+    /// When blobs may be downloaded in parts again, after the request for one has failed.
+    parts_resume: Mutex<Instant>,
     /// When it last responded as only a registry does.
     recognized_at: Mutex<Option<Instant>>,
     /// The scope of the last manifest that it served to a cache.
@@ -234,6 +237,7 @@ impl Client {
             memory: Arc::new(Memory {
                 manifests_resume: Mutex::new(Instant::now()),
                 others_resume: Mutex::new(Instant::now()),
+                parts_resume: Mutex::new(Instant::now()),
                 recognized_at: Mutex::default(),
                 served_scope: Mutex::default(),
                 resolved_tags: Mutex::new(LruCache::sparse(RESOLVED_TAGS_MAX)),

@@ -16,6 +16,7 @@ use super::Shared;
 use super::response::CONTENT_DIGEST;
 use super::routes::Endpoint;
 use crate::auth::Principal;
+use crate::base::agent::Product;
 use crate::content::audit::field;
 use crate::exchange::notifications::Notifier;
 use crate::http::agent;
@@ -92,6 +93,12 @@ pub(super) fn pulled(
     let (kind, repository, tag) = match endpoint {
         _ if !request.method().is_safe() || response.status() == StatusCode::NOT_MODIFIED => return,
         _ if agent::of(request).is_copier() || shared.is_watcher(request) => return,
+        // A cache requests the start of a blob without a range, and the rest in many parts.
+        _ if response.status() == StatusCode::PARTIAL_CONTENT
+            && agent::of(request).product == Product::Cache =>
+        {
+            return;
+        }
         Endpoint::Blob(name, _) => (Kind::BlobPull, name, ""),
         Endpoint::Manifest(name, Reference::Tag(tag)) => (Kind::ManifestPull, name, tag.as_str()),
         Endpoint::Manifest(name, Reference::Digest(_)) => (Kind::ManifestPull, name, ""),

@@ -45,8 +45,8 @@ pub(crate) const BODY_PIECES_WAITING: usize = 8;
 /// memory.
 pub(crate) const BODIES_AHEAD_MAX: usize = 16;
 
-/// HTTP/2 flow-control window of one request, in bytes. It is large enough to saturate a local
-/// network.
+/// HTTP/2 flow-control window of one request, in bytes. It is large enough to saturate the
+/// network between a proxy and a node.
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 512 * 1024;
 
 /// HTTP/2 flow-control window of a whole connection, in bytes.

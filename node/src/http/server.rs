@@ -49,12 +49,8 @@ impl Server {
             .shutdown_timeout(http.drain_timeout.as_secs())
             .disable_signals();
         let tls = listener.tls.clone();
-        let offers_http2 = match tls {
-            Some(_) => !http.is_http2_disabled,
-            None => http.is_h2c_enabled,
-        };
         let traffic = shared.traffic.clone();
-        let builder = accept::listen(builder, listener, offers_http2, routes, traffic)?;
+        let builder = accept::listen(builder, listener, Some(http), routes, traffic)?;
         let mut server = Self::run(builder.run());
         if let Some(tls) = tls {
             let renewal = spawn_local(tls.clone().maintain());

@@ -50,7 +50,7 @@ impl StartupListener {
             server = accept::listen(
                 server,
                 listener?,
-                false,
+                None,
                 Arc::clone(&routes),
                 Traffic::default(),
             )?;

@@ -26,8 +26,8 @@ use crate::checkpoint::Checkpoint;
 use crate::error::{Error, Result};
 use crate::key_locks::KeyLock;
 use crate::limits::{
-    BATCH_BYTES, BATCH_CHUNKS, SEALED_FILE_BYTES_MAX, SMALL_BATCH_BYTES, SMALL_CHUNK_BYTES,
-    WRITEBACK_BYTES,
+    BATCH_BYTES, BATCH_CHUNKS, DIRECT_AFTER_BYTES, SEALED_FILE_BYTES_MAX, SMALL_BATCH_BYTES,
+    SMALL_CHUNK_BYTES, WRITEBACK_BYTES,
 };
 use crate::store::BlobWriter;
 
@@ -52,8 +52,6 @@ pub(super) struct Permits {
     pub(super) batches: Arc<Semaphore>,
     /// One permit for each upload that uses direct I/O.
     pub(super) direct: Arc<Semaphore>,
-    /// The offset from which an upload may use it.
-    pub(super) direct_after_bytes: u64,
 }
 
 /// Whether a checkpoint gives the file its final name.
@@ -237,7 +235,7 @@ impl Writer {
     fn align(&mut self) {
         if self.aligned.is_none()
             && !self.buffered.is_empty()
-            && self.submitted >= self.permits.direct_after_bytes
+            && self.submitted >= DIRECT_AFTER_BYTES
             && self.submitted.is_multiple_of(BATCH_BYTES as u64)
         {
             let direct = self.direct.take();

@@ -13,8 +13,9 @@ use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
 
-use super::{AbortOnDrop, Download, Reads, read_ahead};
+use super::{Download, Reads};
 use crate::backoff::Backoff;
 use crate::error::{Cause, Error, Result};
 use crate::limits::{
@@ -23,6 +24,7 @@ use crate::limits::{
 };
 use crate::parts::{Budget, joined};
 use crate::path::ObjectKey;
+use crate::read_ahead::{self, Source};
 use crate::store::{BlobReader, range_within};
 
 /// Opens an object, or a range of it. A long range is downloaded in parts. Without a range, the
@@ -67,6 +69,7 @@ pub(super) async fn open(
         reads,
         key,
         runtime,
+        budget,
         size,
     };
     let mut reading = object.reading(first.unwrap_or(0..size));
@@ -75,23 +78,44 @@ pub(super) async fn open(
     let chunks = if later.is_empty() {
         reading.chunks()
     } else {
-        read_ahead::chunks(object, budget, range.start, reading.chunks(), later)
+        read_ahead::chunks(object, range.start, reading.chunks(), later)
     };
     Ok(BlobReader::new(size, range, chunks).modified_at(modified_unix_ms))
 }
 
 /// An object whose size the store has reported.
 #[derive(Clone)]
-pub(super) struct Object {
+struct Object {
     reads: Arc<Reads>,
     key: ObjectKey,
-    pub(super) runtime: Handle,
+    runtime: Handle,
+    budget: Arc<Budget>,
     size: u64,
+}
+
+impl Source for Object {
+    type Error = Error;
+
+    fn read(&self, part: Range<u64>) -> BoxStream<'static, Result<Bytes>> {
+        self.reading(part).chunks()
+    }
+
+    fn reserve(&self, bytes: u64) -> Option<Box<dyn Send>> {
+        Some(Box::new(self.budget.try_read_ahead(bytes)?))
+    }
+
+    fn runtime(&self) -> Handle {
+        self.runtime.clone()
+    }
+
+    fn stopped(&self) -> Error {
+        Error::unavailable(self.subject(), "the node is stopping")
+    }
 }
 
 impl Object {
     /// Prepares the download of a range. The request is sent when the first chunk is polled.
-    pub(super) fn reading(&self, range: Range<u64>) -> Reading {
+    fn reading(&self, range: Range<u64>) -> Reading {
         Reading {
             object: self.clone(),
             rest: range,
@@ -107,17 +131,17 @@ impl Object {
         let checking = async move { reads.check(key.as_str(), Some(&range)).await };
         joined(
             "read object",
-            AbortOnDrop(self.runtime.spawn(checking)).await,
+            AbortOnDropHandle::new(self.runtime.spawn(checking)).await,
         )
     }
 
-    pub(super) fn subject(&self) -> String {
+    fn subject(&self) -> String {
         self.reads.backend.subject("read", self.key.as_str())
     }
 }
 
 /// The download of one range.
-pub(super) struct Reading {
+struct Reading {
     object: Object,
     // The range that has not been received yet.
     rest: Range<u64>,
@@ -129,7 +153,7 @@ pub(super) struct Reading {
 }
 
 impl Reading {
-    pub(super) fn chunks(self) -> BoxStream<'static, Result<Bytes>> {
+    fn chunks(self) -> BoxStream<'static, Result<Bytes>> {
         let next = |reading: Option<Self>| async move {
             let mut reading = reading?;
             match reading.next().await {
@@ -212,7 +236,7 @@ impl Reading {
             let key = object.key.as_str();
             object.reads.download(key, Some(&range)).await
         });
-        match AbortOnDrop(request).await {
+        match AbortOnDropHandle::new(request).await {
             Ok(Ok(Some(Download { size, body, .. }))) if size == self.object.size => {
                 self.body = Some(body);
                 Ok(true)

@@ -109,6 +109,7 @@ pub(super) fn forward(address: &str, request: &Request) -> Reply {
         ..Reply::ok(body)
     };
     for name in [
+        "accept-ranges",
         "content-length",
         "content-range",
         "content-type",

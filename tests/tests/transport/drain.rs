@@ -29,7 +29,8 @@ fn goaway_stops_new_streams_and_leaves_a_download_intact() {
     let mut registry = Registry::start(Setup::default().with_tls(&ca, ""));
     let content = fixture::random(2, 12 << 20);
     let digest = registry.repository("a").push_blob(&content);
-    let client = ca.builder().pool_max_idle_per_host(1).build().unwrap();
+    let settings = ca.builder().http2_prior_knowledge();
+    let client = settings.pool_max_idle_per_host(1).build().unwrap();
     let base = format!("https://{}/v2/", registry.address());
     let mut download = client
         .get(format!("{base}a/blobs/{digest}"))
@@ -68,7 +69,7 @@ fn rolling_restart_fails_no_request() {
             let settings = if index == 0 {
                 settings.http1_only()
             } else {
-                settings
+                settings.http2_prior_knowledge()
             };
             let repository =
                 Client::https(&balancer.address(), settings).repository(&format!("r{index}"));

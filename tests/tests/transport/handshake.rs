@@ -1,6 +1,7 @@
 //! Protocol versions, cipher suites and client certificates.
 
 use std::fs;
+use std::net::IpAddr;
 use std::process::Command;
 
 use reqwest::Version;
@@ -14,8 +15,8 @@ fn blobs_round_trip_over_both_protocols() {
     let registry = Registry::start(Setup::default().with_tls(&ca, ""));
     let content = fixture::random(1, 9_000_001);
     for (settings, version) in [
-        (ca.builder(), Version::HTTP_2),
-        (ca.builder().http1_only(), Version::HTTP_11),
+        (ca.builder().http2_prior_knowledge(), Version::HTTP_2),
+        (ca.builder(), Version::HTTP_11),
     ] {
         let repository =
             Client::https(&registry.address(), settings.pool_max_idle_per_host(1)).repository("a");
@@ -36,13 +37,22 @@ fn blobs_round_trip_over_both_protocols() {
 }
 
 #[test]
-fn http2_can_be_disabled() {
-    let setup = Setup::default().with_tls(&Authority::new(), "");
-    let registry = Registry::start(setup.with("http", "http2:\n  disabled: true"));
-    assert_eq!(
-        registry.client().get("/v2/").expect(200).version,
-        Version::HTTP_11
-    );
+fn of_the_clients_that_offer_both_protocols_only_a_trusted_proxy_gets_http2() {
+    let ca = Authority::new();
+    for (lines, of_proxy) in [
+        ("", Version::HTTP_2),
+        ("\nhttp2:\n  disabled: true", Version::HTTP_11),
+    ] {
+        let http = format!("trustedproxies: [127.0.7.1]{lines}");
+        let registry = Registry::start(Setup::default().with_tls(&ca, "").with("http", &http));
+        for (source, version) in [(1, of_proxy), (2, Version::HTTP_11)] {
+            let settings = ca
+                .builder()
+                .local_address(IpAddr::from([127, 0, 7, source]));
+            let client = Client::https(&registry.address(), settings);
+            assert_eq!(client.get("/v2/").expect(200).version, version);
+        }
+    }
 }
 
 #[test]

@@ -89,7 +89,7 @@ fn a_forwarding_node_stays_ready_and_keeps_the_address_of_its_client() {
         )
     });
     for (seed, builder) in [
-        (1, authority.builder()),
+        (1, authority.builder().http2_prior_knowledge()),
         (2, authority.builder().http1_only()),
     ] {
         let source = IpAddr::from([127, 0, 7, seed]);

@@ -3,13 +3,13 @@
 use std::ops::Range;
 
 use bytes::{Buf, Bytes};
-use futures::StreamExt;
-use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt, stream};
 use reqwest::{Method, Response, StatusCode};
 use roadstead_proto::{Digest, RepositoryName};
 use tokio::time::{sleep, timeout};
 
 use super::limits::{RESPONSE_TIMEOUT, RESUMES_MAX, RETRIES, UNSIZED_BYTES_MAX, retry_delay};
+use super::parts::{Chunks, whole};
 use super::response::header;
 use super::transport::Call;
 use super::{Client, Error, optional};
@@ -19,7 +19,7 @@ pub(crate) struct Download {
     /// `None` if neither the registry nor the caller knows it.
     pub(crate) size: Option<u64>,
     /// Fails unless it has exactly `size` bytes, or without one at most [`UNSIZED_BYTES_MAX`].
-    pub(crate) chunks: BoxStream<'static, Result<Bytes, Error>>,
+    pub(crate) chunks: Chunks,
 }
 
 /// The size of the whole blob, according to a complete or partial response.
@@ -33,7 +33,7 @@ fn total_size(response: &Response) -> Option<u64> {
 }
 
 /// The offset in the blob at which the body of a response starts.
-fn first_offset(response: &Response) -> Option<u64> {
+pub(super) fn first_offset(response: &Response) -> Option<u64> {
     if response.status() != StatusCode::PARTIAL_CONTENT {
         return Some(0);
     }
@@ -131,7 +131,8 @@ impl Client {
                 stated.filter(|size| *size > 0).or(declared)
             }
         };
-        Ok(self.download(call, response, 0, size))
+        let body = self.in_parts(&call, response);
+        Ok(self.download(call, body, 0, size))
     }
 
     /// A part of a blob, which must not be empty. `None` if the registry ignores `Range`.
@@ -146,15 +147,15 @@ impl Client {
         let response = self.send(&call).await?;
         let is_partial = response.status() == StatusCode::PARTIAL_CONTENT
             && first_offset(&response) == Some(range.start);
-        Ok(is_partial.then(|| self.download(call, response, range.start, Some(range.end))))
+        Ok(is_partial.then(|| self.download(call, whole(response), range.start, Some(range.end))))
     }
 
-    /// `response` must start at the offset `start`.
-    fn download(&self, call: Call, response: Response, start: u64, end: Option<u64>) -> Download {
+    /// `body` must start at the offset `start`.
+    fn download(&self, call: Call, body: Chunks, start: u64, end: Option<u64>) -> Download {
         let transfer = Transfer {
             client: self.clone(),
             call,
-            response,
+            body,
             position: start,
             delivered: start,
             end,
@@ -168,7 +169,7 @@ impl Client {
     }
 }
 
-fn range_header(start: u64, end: Option<u64>) -> Vec<(&'static str, String)> {
+pub(super) fn range_header(start: u64, end: Option<u64>) -> Vec<(&'static str, String)> {
     let last = end.map(|end| (end - 1).to_string()).unwrap_or_default();
     vec![("range", format!("bytes={start}-{last}"))]
 }
@@ -177,8 +178,8 @@ struct Transfer {
     client: Client,
     /// Addressed to the registry, because a signed URL that it redirected to may have expired.
     call: Call,
-    response: Response,
-    /// The offset of the response's next byte. It is behind `delivered` if `Range` was ignored.
+    body: Chunks,
+    /// The offset of the body's next byte. It is behind `delivered` if `Range` was ignored.
     position: u64,
     /// The offset of the first byte that was not delivered yet.
     delivered: u64,
@@ -192,11 +193,8 @@ struct Transfer {
 impl Transfer {
     async fn next(mut self: Box<Self>) -> Result<Option<(Bytes, Box<Self>)>, Error> {
         loop {
-            let chunk = match timeout(RESPONSE_TIMEOUT, self.response.chunk()).await {
-                Ok(chunk) => chunk.map_err(Error::from),
-                Err(_) => Err(Error::Timeout),
-            };
-            let mut data = match chunk {
+            let chunk = timeout(RESPONSE_TIMEOUT, self.body.try_next()).await;
+            let mut data = match chunk.unwrap_or(Err(Error::Timeout)) {
                 Ok(Some(data)) => data,
                 _ if self.end == Some(self.delivered) => return Ok(None),
                 Ok(None) if self.end.is_none() => return Ok(None),
@@ -231,16 +229,23 @@ impl Transfer {
         if self.failures > RETRIES || self.resumes == RESUMES_MAX {
             return Err(error);
         }
-        sleep(retry_delay(self.failures)).await;
+        // Closes the connections of all parts, which may be what the registry objects to.
+        self.body = stream::empty().boxed();
+        let delay = match error {
+            Error::Throttled(pause) => pause.min(RESPONSE_TIMEOUT),
+            _ => retry_delay(self.failures),
+        };
+        sleep(delay).await;
         (self.failures, self.resumes) = (self.failures + 1, self.resumes + 1);
         self.call.headers = range_header(self.delivered, self.end);
-        self.response = match self.client.send(&self.call).await {
+        let response = match self.client.send(&self.call).await {
             // The blob exists, so a refusal must not be reported as its absence.
             Err(refusal) if !refusal.is_outage() => return Err(error),
             response => response?,
         };
-        let offset = first_offset(&self.response).filter(|offset| *offset <= self.delivered);
+        let offset = first_offset(&response).filter(|offset| *offset <= self.delivered);
         self.position = offset.ok_or_else(|| Error::invalid("it returned the wrong range"))?;
+        self.body = whole(response);
         Ok(())
     }
 }

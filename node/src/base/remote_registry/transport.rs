@@ -273,7 +273,7 @@ impl Client {
         }
     }
 
-    async fn authenticated(&self, call: &Call) -> Result<Response, Error> {
+    pub(super) async fn authenticated(&self, call: &Call) -> Result<Response, Error> {
         let (authorizer, started) = (&self.authorizer, Instant::now());
         if authorizer.has_login() && matches!(authorizer.scheme(), Scheme::Unknown) {
             let discovered = self.discover_scheme().await;

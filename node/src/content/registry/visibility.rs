@@ -42,16 +42,19 @@ impl Registry {
         limit: usize,
     ) -> Result<Page<String>, RegistryError> {
         self.check_metadata().await?;
-        let reach = principal.reach(Action::Pull);
-        let (mut items, mut rows) = (Vec::new(), limit + 1);
+        // The client's reach costs a look at every project, and most clients fill a page without it.
+        let (sieve, mut reach) = (principal.sieve(Action::Pull), Reach::everything());
+        let (mut items, mut rows, mut is_first) = (Vec::new(), limit + 1, true);
         let mut next = Some(last.map_or_else(Vec::new, |it| keys::after(it.as_bytes())));
         while items.len() <= limit
             && let Some(from) = next
         {
             let names;
             (names, next) = self.read_local(|view| repositories(view, &reach, &from, rows))?;
-            items.extend(names.into_iter().filter(|name| principal.may_list(name)));
-            rows = SCAN_ROWS;
+            items.extend(names.into_iter().filter(|name| sieve.may_list(name)));
+            if std::mem::take(&mut is_first) && items.len() <= limit && next.is_some() {
+                (reach, rows) = (principal.reach(Action::Pull), SCAN_ROWS);
+            }
             tokio::task::yield_now().await;
         }
         let confirmed = self.metadata.confirm_registry().await;

@@ -18,9 +18,11 @@ use tokio::time::{sleep, timeout};
 
 use super::connection::Connection;
 use super::socket::Socket;
+use crate::auth::Clients;
 use crate::base::net::tls::{Acceptor, PeerIdentity};
 use crate::base::net::traffic::Traffic;
 use crate::base::net::{ListenSocket, Listener};
+use crate::config::Http;
 use crate::http::limits::{
     CONNECTION_WINDOW_BYTES, DETOUR_TIME, DISCONNECT_TIME, KEEP_ALIVE_MS, REQUEST_HEAD_TIME,
     STREAM_WINDOW_BYTES,
@@ -28,9 +30,6 @@ use crate::http::limits::{
 
 /// The start of the HTTP/2 connection preface (RFC 9113, 3.4).
 const H2_PREFACE: &[u8; 12] = b"PRI * HTTP/2";
-
-/// ALPN protocols in order of preference.
-const PROTOCOLS: [&[u8]; 3] = [b"h2", b"http/1.1", b"http/1.0"];
 
 /// Read buffer below TLS. Without one, rustls makes a system call for every 4 KiB.
 const TLS_READ_BYTES: usize = 32 * 1024;
@@ -45,17 +44,21 @@ pub(crate) type Routes = Arc<dyn Fn(&mut ServiceConfig) + Send + Sync>;
 
 type Accepted = (Connection, Protocol, Option<SocketAddr>);
 
-/// Adds a listener to a server.
+/// Adds a listener to a server. Without `http`, it speaks only HTTP/1.
 pub(crate) fn listen(
     builder: ServerBuilder,
     listener: Listener,
-    offers_http2: bool,
+    http: Option<&Http>,
     routes: Routes,
     traffic: Traffic,
 ) -> io::Result<ServerBuilder> {
     let transport = Transport {
+        offers_http2: http.is_some_and(|http| match listener.tls {
+            Some(_) => !http.is_http2_disabled,
+            None => http.is_h2c_enabled,
+        }),
         tls: listener.tls,
-        offers_http2,
+        clients: Arc::new(http.map(|it| Clients::new(&it.clients)).unwrap_or_default()),
         draining: builder.graceful_shutdown_signal(),
         routes,
         traffic,
@@ -74,6 +77,7 @@ pub(crate) fn listen(
 struct Transport {
     tls: Option<Acceptor>,
     offers_http2: bool,
+    clients: Arc<Clients>,
     draining: GracefulShutdownSignal,
     routes: Routes,
     traffic: Traffic,
@@ -116,8 +120,7 @@ impl Transport {
             self.first_byte(&socket).await?;
         }
         if let Some(tls) = &self.tls {
-            let protocols = &PROTOCOLS[usize::from(!self.offers_http2)..];
-            let result = Box::pin(handshake(tls, socket, protocols)).await;
+            let result = Box::pin(handshake(tls, socket, self.protocols(peer))).await;
             (socket, identity) = result.inspect_err(|error| {
                 // Other kinds are disconnects, such as those of TCP health checks.
                 if error.kind() == io::ErrorKind::InvalidData {
@@ -137,6 +140,20 @@ impl Transport {
         };
         connection.is_forwarded = origin.is_some();
         Ok((connection, protocol, peer))
+    }
+
+    /// Returns the ALPN protocols for a peer, in order of preference.
+    ///
+    /// HTTP/2 carries one window per round trip, and a window that fills a long link would need too
+    /// much memory. A proxy is near, and uses the pings of HTTP/2 to detect a frozen node.
+    fn protocols(&self, peer: Option<SocketAddr>) -> &'static [&'static [u8]] {
+        if !self.offers_http2 {
+            &[b"http/1.1", b"http/1.0"]
+        } else if peer.is_none_or(|peer| self.clients.is_proxy(peer.ip())) {
+            &[b"h2", b"http/1.1", b"http/1.0"]
+        } else {
+            &[b"http/1.1", b"h2", b"http/1.0"]
+        }
     }
 
     /// Completes when a connection that opens now should take no further requests.

@@ -4,7 +4,8 @@ use std::pin::pin;
 
 use actix_web::body::{BodySize, MessageBody, SizedStream};
 use actix_web::http::header::{
-    CACHE_CONTROL, CONTENT_RANGE, CONTENT_TYPE, HeaderValue, IF_RANGE, RANGE, WARNING,
+    ACCEPT_RANGES, CACHE_CONTROL, CONTENT_RANGE, CONTENT_TYPE, HeaderValue, IF_RANGE, RANGE,
+    WARNING,
 };
 use actix_web::http::{Method, StatusCode};
 use actix_web::{HttpMessage, HttpRequest, HttpResponse};
@@ -344,6 +345,8 @@ async fn missing_blob(
                 let _held = &slot;
             });
             let mut response = blob_response(digest, SizedStream::new(length, chunks));
+            // A cache below this one would request parts, which this one would fetch a second time.
+            response.headers_mut().remove(ACCEPT_RANGES);
             if let Some(part) = part {
                 let range = format!("bytes {}-{}/{size}", part.start, part.end - 1);
                 let range = HeaderValue::try_from(range)

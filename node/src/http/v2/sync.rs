@@ -11,6 +11,7 @@ use serde::Serialize;
 use crate::base::error::RegistryError;
 use crate::base::remote_registry::listing::Listing;
 use crate::base::remote_registry::sync::{NAMES_MAX, Topic};
+use crate::config::Action;
 use crate::exchange::replication::forwarding;
 use crate::http::body::read_manifest;
 use crate::http::request::{Query, content_length};
@@ -32,7 +33,8 @@ pub(crate) async fn changes(
         .changes(Query::of(request).get("since").unwrap_or_default())
         .await?;
     if let Some(names) = &mut changes.names {
-        names.retain(|name, _| principal.may_list(name));
+        let sieve = principal.sieve(Action::Pull);
+        names.retain(|name, _| sieve.may_list(name));
     }
     Ok(respond(changes))
 }

@@ -2,13 +2,6 @@
 
 use super::*;
 
-/// Returns a store that bypasses the page cache earlier than usual.
-async fn direct_store() -> (TempDir, Filesystem) {
-    let (directory, mut store) = store().await;
-    store.permits.direct_after_bytes = 8 << 20;
-    (directory, store)
-}
-
 /// Returns bytes in which no block repeats.
 fn pattern(length: usize) -> Bytes {
     let words = (0..length as u64 / 8 + 1).map(u64::to_le_bytes);
@@ -16,20 +9,21 @@ fn pattern(length: usize) -> Bytes {
 }
 
 #[tokio::test]
-async fn an_ordinary_layer_goes_through_the_page_cache() {
-    let (_directory, store) = store().await;
-    let permits = store.permits.direct.available_permits();
+async fn only_the_start_of_a_layer_goes_through_the_page_cache() {
+    let (_directory, mut store) = store().await;
+    // On any file system, so that the test does not depend on the temporary directory's.
+    store.permits.direct = Arc::new(Semaphore::new(1));
     let mut writer = store.create(&key("layer")).await.unwrap();
     let chunk = pattern(1 << 20);
-    for _ in 0..32 {
+    for unused in [1, 1, 0] {
         writer.write(chunk.clone()).await.unwrap();
-        assert_eq!(store.permits.direct.available_permits(), permits);
+        assert_eq!(store.permits.direct.available_permits(), unused);
     }
 }
 
 #[tokio::test]
 async fn large_upload_survives_unaligned_checkpoints_and_cancelled_writes() {
-    let (directory, store) = direct_store().await;
+    let (directory, store) = store().await;
     let whole = pattern(33_000_077);
     for chunk_bytes in [3_001, 262_144, 5_000_011] {
         let key = key(&chunk_bytes.to_string());
@@ -60,7 +54,7 @@ async fn large_upload_survives_unaligned_checkpoints_and_cancelled_writes() {
 /// Tests `DIRECT_UPLOADS_MAX`: the last upload gets no buffers and uses the page cache.
 #[tokio::test]
 async fn nine_large_uploads_are_written_concurrently() {
-    let (directory, store) = direct_store().await;
+    let (directory, store) = store().await;
     let whole = pattern(13_000_000);
     let mut writers = Vec::new();
     for number in 0..9 {

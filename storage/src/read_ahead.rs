@@ -1,44 +1,53 @@
 //! Downloads a long range in parts, on several connections.
 //!
-//! A store limits the rate of each connection, so later parts are requested while the consumer reads
+//! A server limits the rate of each connection, so later parts are requested while the consumer reads
 //! the current one. The read-ahead grows with the bytes consumed, because the consumer may stop at
-//! any time. A consumer that is slower than the store gets no read-ahead, and holds no memory.
+//! any time. A consumer that is slower than the server gets no read-ahead, and holds no memory.
 
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
 
-use super::AbortOnDrop;
-use super::reader::Object;
-use crate::error::{Error, Result};
 use crate::limits::{
     READ_PART_BYTES, READ_PART_BYTES_FIRST, READ_PART_CHUNKS_MAX, READ_PARTS_AHEAD_MAX,
 };
-use crate::parts::Budget;
 
-type Chunks = BoxStream<'static, Result<Bytes>>;
+type Chunks<S> = BoxStream<'static, Result<Bytes, <S as Source>::Error>>;
+
+/// Content that can be downloaded in parts.
+pub trait Source: Send + 'static {
+    /// The failure of a part, which ends the download.
+    type Error: Send + 'static;
+
+    /// Streams exactly the bytes of a part, or fails. Sends nothing until it is polled.
+    fn read(&self, part: Range<u64>) -> Chunks<Self>;
+
+    /// Reserves memory for a part that is read ahead, if that needs no waiting.
+    fn reserve(&self, bytes: u64) -> Option<Box<dyn Send>>;
+
+    /// Returns the runtime on which parts are read ahead.
+    fn runtime(&self) -> Handle;
+
+    /// Returns the error for a part that has ended early, as it does when its runtime stops.
+    fn stopped(&self) -> Self::Error;
+}
 
 /// Streams `first`, which begins at offset `start`, and then the range `later`, which follows it.
-pub(super) fn chunks(
-    object: Object,
-    budget: Arc<Budget>,
-    start: u64,
-    first: Chunks,
-    later: Range<u64>,
-) -> Chunks {
+pub fn chunks<S: Source>(source: S, start: u64, first: Chunks<S>, later: Range<u64>) -> Chunks<S> {
     let parts = Parts {
-        object,
-        budget,
+        source,
         start,
         position: start,
         current: first,
+        current_end: later.start,
         ahead: VecDeque::new(),
         later,
         opened: Instant::now(),
@@ -47,23 +56,25 @@ pub(super) fn chunks(
     stream::try_unfold(parts, Parts::next).boxed()
 }
 
-struct Parts {
-    object: Object,
-    budget: Arc<Budget>,
+struct Parts<S: Source> {
+    source: S,
     start: u64,
     // The offset of the next byte that the consumer receives.
     position: u64,
-    current: Chunks,
-    ahead: VecDeque<Chunks>,
+    current: Chunks<S>,
+    // The offset at which `current` ends.
+    current_end: u64,
+    // The parts that are read ahead, and where each ends.
+    ahead: VecDeque<(Chunks<S>, u64)>,
     // The range for which no request has been started.
     later: Range<u64>,
     opened: Instant,
-    // The total time that the consumer has waited for the store.
+    // The total time that the consumer has waited for the server.
     waited: Duration,
 }
 
-impl Parts {
-    async fn next(mut self) -> Result<Option<(Bytes, Self)>> {
+impl<S: Source> Parts<S> {
+    async fn next(mut self) -> Result<Option<(Bytes, Self)>, S::Error> {
         let polled = Instant::now();
         loop {
             if let Some(chunk) = self.current.next().await.transpose()? {
@@ -72,14 +83,16 @@ impl Parts {
                 self.read_ahead();
                 return Ok(Some((chunk, self)));
             }
-            if self.position == self.later.end {
+            if self.position != self.current_end {
+                return Err(self.source.stopped());
+            } else if self.position == self.later.end {
                 return Ok(None);
             }
-            self.current = if let Some(part) = self.ahead.pop_front() {
+            (self.current, self.current_end) = if let Some(part) = self.ahead.pop_front() {
                 part
             } else {
                 let part = self.take(READ_PART_BYTES_FIRST.max(self.allowance() / 2));
-                self.object.reading(part).chunks()
+                (self.source.read(part), self.later.start)
             };
         }
     }
@@ -111,36 +124,30 @@ impl Parts {
         }
         let parts_max = self.allowance() / READ_PART_BYTES;
         while !self.later.is_empty() && (self.ahead.len() as u64) < parts_max {
-            let Some(memory) = self.budget.try_read_ahead(READ_PART_BYTES) else {
+            let Some(memory) = self.source.reserve(READ_PART_BYTES) else {
                 return;
             };
             let part = self.take(READ_PART_BYTES);
-            self.ahead.push_back(prefetch(&self.object, part, memory));
+            let chunks = prefetch(&self.source, part, memory);
+            self.ahead.push_back((chunks, self.later.start));
         }
     }
 }
 
 /// Downloads a part in the background. The stream holds `memory`, and dropping it ends the download.
-fn prefetch(object: &Object, part: Range<u64>, memory: impl Send + 'static) -> Chunks {
-    let (sender, receiver) = mpsc::channel(READ_PART_CHUNKS_MAX);
-    let left = part.end - part.start;
-    let mut chunks = object.reading(part).chunks();
-    let task = AbortOnDrop(object.runtime.spawn(async move {
+fn prefetch<S: Source>(source: &S, part: Range<u64>, memory: Box<dyn Send>) -> Chunks<S> {
+    let (sender, mut receiver) = mpsc::channel(READ_PART_CHUNKS_MAX);
+    let mut chunks = source.read(part);
+    let task = AbortOnDropHandle::new(source.runtime().spawn(async move {
         while let Some(chunk) = chunks.next().await {
             if sender.send(chunk).await.is_err() {
                 break;
             }
         }
     }));
-    let state = (receiver, left, object.clone(), (task, memory));
-    let chunks = stream::try_unfold(state, |(mut receiver, left, object, held)| async move {
-        if left == 0 {
-            return Ok(None);
-        }
-        let stopped = || Error::unavailable(object.subject(), "the node is stopping");
-        let chunk: Bytes = receiver.recv().await.ok_or_else(stopped)??;
-        let left = left - chunk.len() as u64;
-        Ok(Some((chunk, (receiver, left, object, held))))
+    let received = stream::poll_fn(move |context| {
+        let _held = (&task, &memory);
+        receiver.poll_recv(context)
     });
-    chunks.boxed()
+    received.boxed()
 }

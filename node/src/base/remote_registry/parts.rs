@@ -1,0 +1,113 @@
+//! Downloads a large blob on several connections, because each is often slower than the link.
+//!
+//! The requests for parts go to where the first response came from, which is usually a CDN. They are
+//! never repeated, and their failure says nothing about the registry: the download then continues on
+//! one connection.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
+use reqwest::header::{ACCEPT_RANGES, HeaderMap};
+use reqwest::{Method, Response, StatusCode};
+use roadstead_storage::read_ahead::{self, Source};
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+
+use super::blobs::{first_offset, range_header};
+use super::limits::{FIRST_PART_BYTES, PARTED_BYTES_MIN, PARTS_PAUSE, READ_AHEAD_BYTES_MAX};
+use super::transport::Call;
+use super::{Client, Error};
+use crate::base::mutex::lock;
+
+pub(super) type Chunks = BoxStream<'static, Result<Bytes, Error>>;
+
+/// One permit for each byte that all downloads of this process may read ahead.
+static READ_AHEAD: Semaphore = Semaphore::const_new(READ_AHEAD_BYTES_MAX);
+
+pub(super) fn whole(response: Response) -> Chunks {
+    response.bytes_stream().map_err(Error::from).boxed()
+}
+
+/// Whether a server offers ranges, and does not count the requests for them against a limit.
+fn invites_parts(headers: &HeaderMap) -> bool {
+    headers.get(ACCEPT_RANGES).is_some_and(|it| it == "bytes")
+        && !headers.keys().any(|it| it.as_str().contains("ratelimit"))
+}
+
+impl Client {
+    /// Streams the blob that `response` carries, in parts if that is likely to be faster.
+    pub(super) fn in_parts(&self, call: &Call, response: Response) -> Chunks {
+        let size = response.content_length().unwrap_or(0);
+        if size < PARTED_BYTES_MIN
+            || !invites_parts(response.headers())
+            || Instant::now() < *lock(&self.memory.parts_resume)
+        {
+            return whole(response);
+        }
+        let mut call = call.with_method(Method::GET);
+        call.url = response.url().clone();
+        let client = self.clone();
+        let first = stream::try_unfold((response, FIRST_PART_BYTES), first_part).boxed();
+        read_ahead::chunks(Parts { client, call }, 0, first, FIRST_PART_BYTES..size)
+    }
+}
+
+/// Takes the next of the `left` bytes from a response, and closes it after the last.
+async fn first_part(
+    (mut response, left): (Response, u64),
+) -> Result<Option<(Bytes, (Response, u64))>, Error> {
+    if left == 0 {
+        return Ok(None);
+    }
+    Ok(response.chunk().await?.map(|mut chunk| {
+        chunk.truncate(left as usize);
+        let left = left - chunk.len() as u64;
+        (chunk, (response, left))
+    }))
+}
+
+struct Parts {
+    client: Client,
+    call: Call,
+}
+
+impl Source for Parts {
+    type Error = Error;
+
+    fn read(&self, part: Range<u64>) -> Chunks {
+        let (client, mut call) = (self.client.clone(), self.call.with_method(Method::GET));
+        call.headers = range_header(part.start, Some(part.end));
+        let opened = async move {
+            let error = match Box::pin(client.authenticated(&call)).await {
+                Ok(response)
+                    if response.status() == StatusCode::PARTIAL_CONTENT
+                        && first_offset(&response) == Some(part.start)
+                        && response.content_length() == Some(part.end - part.start) =>
+                {
+                    return Ok(whole(response));
+                }
+                Ok(_) => Error::invalid("it returned the wrong range"),
+                Err(error) => error,
+            };
+            *lock(&client.memory.parts_resume) = Instant::now() + PARTS_PAUSE;
+            Err(error)
+        };
+        stream::once(opened).try_flatten().boxed()
+    }
+
+    fn reserve(&self, bytes: u64) -> Option<Box<dyn Send>> {
+        let permit = READ_AHEAD.try_acquire_many(bytes.try_into().ok()?).ok()?;
+        Some(Box::new(permit))
+    }
+
+    fn runtime(&self) -> Handle {
+        Handle::current()
+    }
+
+    fn stopped(&self) -> Error {
+        Error::Network("the response ended early".to_owned())
+    }
+}
