@@ -39,6 +39,8 @@ impl Principal {
     ) -> Self {
         use std::sync::Arc;
 
+        use super::principal::Identity;
+
         let rules = crate::config::Rules {
             has_anonymous_fallback: false,
             groups: Default::default(),
