@@ -81,10 +81,11 @@ pub(super) fn list(
         .map(|it| format!("{it}/"))
         .unwrap_or_default();
     let reach = principal.reach(Action::Pull).within(&format!("{prefix}**"));
+    let sieve = principal.sieve(Action::Pull);
     let mut selection = Selection::new(listing);
     let mut children = BTreeMap::new();
     walk_within(view, &reach, (Table::Repositories, &[]), |[name], row| {
-        if !name.contains(&listing.text) || !principal.may(Action::Pull, name) {
+        if !name.contains(&listing.text) || !sieve.may(name) {
             return Ok(());
         }
         let row: state::Repository = decode(row)?;

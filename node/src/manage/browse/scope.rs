@@ -187,11 +187,15 @@ impl Scope {
     }
 
     pub(super) fn selects(&self, repository: &str) -> bool {
+        self.matches(repository) && self.principal.may(Action::Pull, repository)
+    }
+
+    fn matches(&self, repository: &str) -> bool {
         let matches = |pattern: &RepositoryGlob| match self.is_project {
             true => is_within(repository, pattern.as_str()),
             false => pattern.matches(repository),
         };
-        self.pattern.as_ref().is_none_or(matches) && self.principal.may(Action::Pull, repository)
+        self.pattern.as_ref().is_none_or(matches)
     }
 
     /// Visits each image, and returns when the oldest of the current databases was built. Running
@@ -210,13 +214,15 @@ impl Scope {
             true if reach.is_everything() => Some(Running::all(view)?),
             is_needed => is_needed.then(Running::default),
         };
+        let sieve = self.principal.sieve(Action::Pull);
         let (mut current, mut is_visible) = (String::new(), false);
         // Returns what a selected image runs as.
         let mut select = |repository: &str, digest: &str| -> Result<Option<_>, Fault> {
             if repository != current {
                 repository.clone_into(&mut current);
-                is_visible =
-                    self.selects(repository) && read::repository(view, repository)?.is_some();
+                is_visible = self.matches(repository)
+                    && sieve.may(repository)
+                    && read::repository(view, repository)?.is_some();
             }
             if !is_visible {
                 return Ok(None);

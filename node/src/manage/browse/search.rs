@@ -120,13 +120,13 @@ pub(super) fn search(
     listing: &Listing,
 ) -> Result<Page<Hit>, Fault> {
     let terms = Terms::parse(&listing.text);
-    let reach = principal.reach(Action::Pull);
+    let (reach, sieve) = (principal.reach(Action::Pull), principal.sieve(Action::Pull));
     let deletions = read::deletions(view, SCAN_ROWS)?;
     let mut selection = Selection::new(listing);
     let mut key = String::new();
     let mut offer = |rank, repository: &str, reference: &str| {
         if repository.contains(terms.within)
-            && principal.may(Action::Pull, repository)
+            && sieve.may(repository)
             && !deletions
                 .iter()
                 .any(|(name, digest)| name == repository && digest.is_empty())
