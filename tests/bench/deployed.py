@@ -78,7 +78,7 @@ class Proxy(Measured):
         (directory / "tls.key").rename(directory / "tls.crt.key")
         bind = f"127.0.0.1:{port} ssl crt {credentials.certificate(directory)}"
         log = 'log stdout format raw local0\n    log-format "request %ST %Ta"'
-        config = HAPROXY.read_text().replace('"${BIND[*]}"', f"{bind}\n    {log}")
+        config = HAPROXY.read_text().replace('bind "${BIND[*]}"', f"{log}\n    bind {bind}")
         for number, node in enumerate(nodes.clients_at(), 1):
             config = config.replace(f"${{NODE{number}}}", f"127.0.0.1:{node}")
         # Several threads drop log lines that they write at the same time.
@@ -98,6 +98,23 @@ class Proxy(Measured):
         """The status and milliseconds of each request so far."""
         lines = (line.split() for line in self.output().splitlines() if line.startswith("request "))
         return [(int(status), int(milliseconds)) for _, status, milliseconds in lines]
+
+
+def write_layout(layout, layers):
+    """Writes an image with these layers as an OCI layout."""
+    (layout / "blobs/sha256").mkdir(parents=True)
+
+    def blob(content):
+        digest = digest_of(content)
+        (layout / "blobs" / digest.replace(":", "/")).write_bytes(content)
+        return digest, len(content)
+
+    rootfs = {"type": "layers", "diff_ids": [digest_of(layer) for layer in layers]}
+    config = blob(json.dumps({"architecture": "amd64", "os": "linux", "rootfs": rootfs}).encode())
+    body = manifest(*config, [blob(gzip.compress(layer, 0)) for layer in layers])
+    digest, size = blob(body.replace(LAYER.encode(), LAYER.encode() + b"+gzip"))
+    index = {"schemaVersion": 2, "manifests": [{"mediaType": MANIFEST, "digest": digest, "size": size}]}
+    (layout / "index.json").write_text(json.dumps(index))
 
 
 class Crane:
@@ -121,20 +138,7 @@ class Crane:
     def push(self, repository):
         """Pushes an image with new layers."""
         layout = self.directory / "layouts" / os.urandom(8).hex()
-        (layout / "blobs/sha256").mkdir(parents=True)
-
-        def blob(content):
-            digest = digest_of(content)
-            (layout / "blobs" / digest.replace(":", "/")).write_bytes(content)
-            return digest, len(content)
-
-        layers = [os.urandom(LAYER_BYTES) for _ in range(LAYERS)]
-        rootfs = {"type": "layers", "diff_ids": [digest_of(layer) for layer in layers]}
-        config = blob(json.dumps({"architecture": "amd64", "os": "linux", "rootfs": rootfs}).encode())
-        body = manifest(*config, [blob(gzip.compress(layer, 0)) for layer in layers])
-        digest, size = blob(body.replace(LAYER.encode(), LAYER.encode() + b"+gzip"))
-        index = {"schemaVersion": 2, "manifests": [{"mediaType": MANIFEST, "digest": digest, "size": size}]}
-        (layout / "index.json").write_text(json.dumps(index))
+        write_layout(layout, [os.urandom(LAYER_BYTES) for _ in range(LAYERS)])
         ran([*self.command, "push", layout, f"{self.host}/{repository}:latest"])
 
     def pull(self, repository):

@@ -86,7 +86,7 @@ def store_slow(report, folder):
     layer = Layer(scaled(512))
 
     def measure(server, link):
-        link.rate = 40e6
+        link.limit(40_000_000)
         return layer.size / layer.pull(server) / 1e6
 
     rates = compare(folder, layer, measure)

@@ -94,15 +94,15 @@ storage:
 {driver}
   delete:
     enabled: true
-http:
-  addr: 127.0.0.1:{port}
-  headers:
-    X-Content-Type-Options: [nosniff]
 health:
   storagedriver:
     enabled: true
     interval: 10s
     threshold: 3
+http:
+  addr: 127.0.0.1:{port}
+  headers:
+    X-Content-Type-Options: [nosniff]
 """
 
 NGINX_CONFIG = """{user}

@@ -6,14 +6,12 @@ import http.client
 import json
 import random
 import shutil
-import socket
-import socketserver
 import statistics
-import threading
 import time
 
 from admin import Admin
 from gotools import Problem
+from link import Link
 from parts import PEER, Rounds, renew_memory
 from scale import scaled
 from servers import running
@@ -33,32 +31,6 @@ def node(directory, **sections):
         server.admin, server.url = admin, f"http://127.0.0.1:{server.port}"
         yield server
     shutil.rmtree(directory)
-
-
-def forward(source, sink):
-    due = time.perf_counter()
-    with contextlib.suppress(OSError):
-        while data := source.recv(MIB):
-            sink.sendall(data)
-            due = max(due, time.perf_counter() - 0.02) + len(data) / LINK_BYTES_PER_SECOND
-            time.sleep(max(0, due - time.perf_counter()))
-        sink.shutdown(socket.SHUT_WR)
-
-
-@contextlib.contextmanager
-def gigabit_link(server):
-    def relay(client, *_):
-        with socket.create_connection(("127.0.0.1", server.port)) as remote:
-            threading.Thread(target=forward, args=(client, remote), daemon=True).start()
-            forward(remote, client)
-
-    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), relay) as link:
-        link.daemon_threads = True
-        link.port = link.server_address[1]
-        link.url = f"http://127.0.0.1:{link.port}"
-        threading.Thread(target=link.serve_forever, daemon=True).start()
-        yield link
-        link.shutdown()
 
 
 def push(server, sizes):
@@ -122,7 +94,7 @@ def cold(report, directory):
                 renew_memory(directory / "cache", 1024 * MIB)
                 with empty_cache(name, directory / "cache", upstream.url) as cache:
                     rounds.add("seconds", name, pull(cache, paths))
-        with gigabit_link(upstream) as link:
+        with Link(upstream.port, rate=LINK_BYTES_PER_SECOND) as link:
             limited["direct"] = pull(link, paths)
             for name in CACHES:
                 renew_memory(directory / "cache", 1024 * MIB)

@@ -12,11 +12,11 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 import condatools
-from distance import distant
 from features.mirror import node
 from gotools import Problem
 from kit.images import EMPTY, SPDX, descriptor, manifest_of
 from kit.waiting import until
+from link import distant
 from parts import PEER
 from scale import SCALE, scaled
 from servers import program, ran, roadstead, running
