@@ -5,6 +5,7 @@ import contextlib
 import http.client
 import json
 import os
+import socket
 import ssl
 import threading
 import time
@@ -16,7 +17,7 @@ from kit.images import CONFIG, MANIFEST, UNCOMPRESSED_LAYER, descriptor, manifes
 
 class Client:
     def __init__(self, address, ca=None, user=None):
-        self.address = address
+        self.address, self.ca = address, ca
         self.tls = ca and ssl.create_default_context(cadata=ca)
         self.headers = {"Accept": MANIFEST}
         if user:
@@ -38,6 +39,13 @@ class Client:
 
     def ready(self):
         return self.request("GET", "/readyz")
+
+    def negotiate(self, *protocols: str) -> "str | None":
+        """Returns the protocol that the server selects from these in the TLS handshake."""
+        url, tls = urlsplit(f"//{self.address}"), ssl.create_default_context(cadata=self.ca)
+        tls.set_alpn_protocols(protocols)
+        with tls.wrap_socket(socket.create_connection((url.hostname, url.port or 443), 60), server_hostname=url.hostname) as connection:
+            return connection.selected_alpn_protocol()
 
     def start_upload(self):
         return self.request("POST", "/v2/app/blobs/uploads/", 202).headers["Location"]

@@ -76,6 +76,7 @@ class Projects(unittest.TestCase):
         password, ca = (compose("run", "--rm", "secrets", name) for name in ("password", "ca"))
         client, node = Client(ADDRESS, ca, f"admin:{password}"), compose("ps", "--quiet", "node3")
         wait_for("HAProxy", client.ready)
+        self.assertEqual(client.negotiate("h2", "http/1.1"), "http/1.1")
         (network,) = inspect(node)["NetworkSettings"]["Networks"].values()
         docker("kill", "--signal=HUP", node)
         failover.check_drain(client, lambda: docker("kill", "--signal=TERM", node), Client(f"{network['IPAddress']}:5000"))

@@ -286,6 +286,9 @@ class Retries(Proxied):
             self.client.request("PUT", "/v2/app/manifests/latest", 200, b"{}")
         self.assertEqual(self.received, [("PUT", b"{}")] * 3)
 
+    def test_clients_avoid_the_flow_control_of_http2(self):
+        self.assertEqual(self.client.negotiate("h2", "http/1.1"), "http/1.1")
+
     def test_read_is_retried(self):
         self.client.request("GET", "/v2/app/manifests/busy")
         self.assertEqual(len(self.received), 2)

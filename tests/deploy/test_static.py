@@ -291,6 +291,7 @@ class Chart(unittest.TestCase):
     def test_ingress_accepts_large_layers_and_uses_the_protocol_of_the_pods(self):
         ingress = "ingress.enabled=true,ingress.host=registry.example.com,config.auth=none"
         self.assertIn('proxy-body-size: "0"', render(ingress))
+        self.assertIn("client-body-buffer-size: 4m", render(ingress))
         self.assertNotIn("backend-protocol", render(ingress))
         self.assertIn("backend-protocol: HTTPS", render(ingress, "tls.existingSecret=s"))
 

@@ -162,11 +162,13 @@ ingress:
   className: ""
   host: ""
   tlsSecret: ""
-  # Layers are large. With another controller, also disable its body size limit and request buffering.
+  # Layers are large. With another controller, disable its body size limit and request buffering, and prefer HTTP/1.1.
   annotations:
     nginx.ingress.kubernetes.io/proxy-body-size: "0"
     nginx.ingress.kubernetes.io/proxy-request-buffering: "off"
     nginx.ingress.kubernetes.io/proxy-read-timeout: "300"
+    # Over HTTP/2, an upload sends at most this much per round trip.
+    nginx.ingress.kubernetes.io/client-body-buffer-size: 4m
 
 serviceMonitor:
   enabled: false

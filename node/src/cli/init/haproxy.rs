@@ -7,6 +7,8 @@
 use super::templates::{GENERATED, address, listener};
 use crate::config::setup::Layout;
 
+const TLS: &str = " ssl crt registry.pem alpn http/1.1";
+
 pub(super) fn config(layout: &Layout) -> String {
     let port = layout.ports.registry;
     let admin_port = layout.ports.admin;
@@ -46,6 +48,7 @@ defaults
     default-server inter 2s fall 2 rise 1 init-addr libc,none verify required ca-file https-ca.pem
 
 frontend registry
+    # From version 2.8, the default is HTTP/2, whose flow control slows distant uploads.
 {bind}
     option h1-case-adjust-bogus-client
     http-request del-header Forwarded
@@ -76,7 +79,7 @@ backend live
 # A node's connections are closed when its check below fails. A draining node closes port {port}
 # before its transfers end, so the check then moves to the admin port. It sends no data.
 {processes}",
-        bind = bind(layout, layout.ports.proxy, " ssl crt registry.pem"),
+        bind = bind(layout, layout.ports.proxy, TLS),
         selection = prefer_ready(layout, "http-request"),
         nodes = for_each_node(layout, port, &|name, address| format!(
             "    server {name} {address} ssl track {name}/process on-marked-down shutdown-sessions"
