@@ -26,6 +26,8 @@ class TlsServer(Measured):
         port = free_port()
         self.certificate, key = directory / "tls.crt", directory / "tls.key"
         settings = f"  tls:\n    certificate: {self.certificate}\n    key: {key}\n"
+        # Otherwise curl, which offers both protocols, would never get HTTP/2.
+        settings += "  trustedproxies: [127.0.0.1]\n"
         command = command_of(name, directory, port, settings)
         request = "req -x509 -newkey rsa:2048 -nodes -subj /CN=bench -addext subjectAltName=IP:127.0.0.1"
         ran([program("openssl"), *request.split(), "-keyout", key, "-out", self.certificate])

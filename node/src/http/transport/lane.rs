@@ -172,6 +172,7 @@ impl Transfer {
             self.is_corked = stream
                 .tcp()
                 .is_some_and(|tcp| set_tcp_cork(tcp, true).is_ok());
+            stream.end_local_pacing();
         }
     }
 

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use rustix::net::sockopt::set_tcp_congestion;
 use rustix::net::{RecvFlags, recv};
 use tokio::io::{AsyncRead, AsyncWrite, BufReader, Interest, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
@@ -31,6 +32,15 @@ impl Socket {
 
     pub(super) fn peer(&self) -> Option<SocketAddr> {
         self.tcp()?.peer_addr().ok()
+    }
+
+    /// Selects Reno for a client on loopback. BBR would wait for a timer before each packet, which
+    /// there protects no network and takes most of the CPU time. This is only a hint.
+    pub(super) fn end_local_pacing(&self) {
+        let is_local = |peer: SocketAddr| peer.ip().to_canonical().is_loopback();
+        if let Some(tcp) = self.tcp().filter(|_| self.peer().is_some_and(is_local)) {
+            let _ = set_tcp_congestion(tcp, "reno");
+        }
     }
 
     /// Reads from an unencrypted socket without consuming the data.
@@ -95,5 +105,22 @@ impl AsyncWrite for Socket {
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.io().poll_shutdown(context)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::net::sockopt::tcp_congestion;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_connection_on_loopback_is_not_paced() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let stream = TcpStream::connect(listener.local_addr().unwrap()).await;
+        let socket = Socket::Tcp(stream.unwrap());
+        socket.end_local_pacing();
+        assert_eq!(tcp_congestion(socket.tcp().unwrap()).unwrap(), "reno");
     }
 }
