@@ -4,6 +4,7 @@ mod backup;
 mod collection;
 mod commands;
 mod descriptor;
+mod distance;
 mod forwarding;
 pub(crate) mod grpc;
 pub(crate) mod local;

@@ -134,6 +134,7 @@ impl Browse for Service {
             ..Parameters::default()
         };
         let listing = parameters.listing(Sort::SEARCH).map_err(failed)?;
+        let listing = listing.with_bulk_limit(request.bulk_limit);
         let page = self.0.search(reader, listing).await.map_err(failed)?;
         let results = page.items.into_iter().map(|hit| SearchResult {
             kind: word(hit.kind),
@@ -163,7 +164,8 @@ fn parse(request: &ListTagsRequest) -> Result<(RepositoryName, Listing), Status>
         cursor: &request.cursor,
         limit: present(request.limit as usize),
     };
-    Ok((name, parameters.listing(Sort::TAGS).map_err(failed)?))
+    let listing = parameters.listing(Sort::TAGS).map_err(failed)?;
+    Ok((name, listing.with_bulk_limit(request.bulk_limit)))
 }
 
 fn summary(item: Summary) -> TagSummary {

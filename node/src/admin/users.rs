@@ -1,5 +1,6 @@
 //! The gRPC service for users' sessions and personal tokens.
 
+use prost::Message;
 use roadstead_cluster::Metadata;
 use roadstead_cluster::metadata::accounts;
 use roadstead_cluster::metadata::pushes::WORKLOAD_PREFIX;
@@ -24,9 +25,10 @@ use crate::auth::robots::show_grant;
 use crate::auth::standing::Pause;
 use crate::config::sign_in::Namespace;
 use crate::manage::resources::Resources;
+use crate::manage::resources::limits::PAGE_BYTES_MAX;
 
-/// A page of the largest accounts still fits in a 4 MiB gRPC message.
-const PAGE_MAX: usize = 40;
+/// Accounts that are read together. The largest has about 100 kB.
+const PAGE_MAX: usize = 400;
 
 const USER_UNKNOWN: &str = "user not found; see `roadstead user list`";
 const TOKEN_UNKNOWN: &str =
@@ -45,12 +47,17 @@ impl Users for Service {
             .read(|view| accounts::list(view, &request.last, limit));
         let page = page.await.map_err(status::of_metadata)?;
         let snapshot = self.0.resources().map_err(status::of_metadata)?;
-        let users = page.items.into_iter();
-        let users = users.map(|(name, row)| self.user(name, row, &snapshot));
-        Ok(Response::new(UserPage {
-            users: users.collect::<Result<_, _>>()?,
-            has_more: page.has_more,
-        }))
+        let (count, mut users, mut bytes) = (page.items.len(), Vec::new(), 0);
+        for (name, row) in page.items {
+            let user = self.user(name, row, &snapshot)?;
+            bytes += user.encoded_len();
+            users.push(user);
+            if bytes >= PAGE_BYTES_MAX {
+                break;
+            }
+        }
+        let has_more = page.has_more || users.len() < count;
+        Ok(Response::new(UserPage { users, has_more }))
     }
 
     async fn get_user(&self, request: Request<GetUserRequest>) -> RpcResult<User> {

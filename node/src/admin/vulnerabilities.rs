@@ -62,6 +62,7 @@ impl Vulnerabilities for Service {
             ..Parameters::default()
         };
         let listing = parameters.listing(Sort::SEARCH).map_err(failed)?;
+        let listing = listing.with_bulk_limit(request.bulk_limit);
         let (pattern, in_use) = (&request.repository, request.only_in_use);
         let found = match request.as_csv {
             true => Box::pin(self.0.all_affected(&principal, listing, pattern, in_use)).await,

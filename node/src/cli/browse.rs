@@ -43,14 +43,15 @@ pub(super) struct TagList {
 }
 
 impl TagList {
-    pub(super) fn request(&self, cursor: String, limit: u32) -> ListTagsRequest {
+    pub(super) fn request(&self, cursor: String, missing: u32) -> ListTagsRequest {
         ListTagsRequest {
             repository: self.repository.to_string(),
             filter: self.filter.clone().unwrap_or_default(),
             sort: self.sort.clone(),
             order: self.order.clone().unwrap_or_default(),
             cursor,
-            limit,
+            limit: page_limit(missing),
+            bulk_limit: missing,
         }
     }
 }
@@ -67,8 +68,13 @@ pub(super) fn wanted(limit: usize) -> usize {
     if limit == 0 { usize::MAX } else { limit }
 }
 
+/// Returns the largest `limit` that a request for this many rows may have.
+pub(super) fn page_limit(missing: u32) -> u32 {
+    missing.min(PAGE_MAX as u32)
+}
+
 impl Limit {
-    /// Follows cursors up to the limit. Returns the rows and the total number of matches.
+    /// Calls `fetch(cursor, missing)` up to the limit. Returns the rows and the number of matches.
     pub(super) async fn collect<T>(
         &self,
         mut fetch: impl AsyncFnMut(String, u32) -> Result<(Vec<T>, u64, Option<String>), Status>,
@@ -76,8 +82,8 @@ impl Limit {
         let wanted = wanted(self.limit);
         let (mut rows, mut cursor) = (Vec::new(), String::new());
         loop {
-            let (page, total, next) =
-                fetch(cursor, PAGE_MAX.min(wanted - rows.len()) as u32).await?;
+            let missing = u32::try_from(wanted - rows.len()).unwrap_or(u32::MAX);
+            let (page, total, next) = fetch(cursor, missing).await?;
             rows.extend(page);
             match next {
                 Some(next) if rows.len() < wanted => cursor = next,
@@ -96,11 +102,12 @@ pub(super) async fn search(
 ) -> Result<(), CliError> {
     let node = Node::connect(&options).await?;
     let mut client = BrowseClient::new(node.channel.clone());
-    let found = limit.collect(async |cursor, limit| {
+    let found = limit.collect(async |cursor, missing| {
         let request = ListSearchResultsRequest {
             query: query.clone(),
             cursor,
-            limit,
+            limit: page_limit(missing),
+            bulk_limit: missing,
         };
         let page = client.list_search_results(request).await?.into_inner();
         Ok((page.results, page.total, page.next))
@@ -138,8 +145,8 @@ pub(super) async fn search(
 
 pub(super) async fn list_tags(node: Node, output: Output, list: TagList) -> Result<(), CliError> {
     let mut client = BrowseClient::new(node.channel.clone()).max_decoding_message_size(usize::MAX);
-    let found = list.limit.collect(async |cursor, limit| {
-        let request = list.request(cursor, limit);
+    let found = list.limit.collect(async |cursor, missing| {
+        let request = list.request(cursor, missing);
         let page = client.list_tags(request).await?.into_inner();
         Ok((page.tags, page.total, page.next))
     });

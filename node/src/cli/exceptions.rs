@@ -2,6 +2,7 @@
 //! vulnerability rules, in every policy that the caller may change.
 
 use clap::Args;
+use futures::{StreamExt, stream};
 use roadstead_cluster::resources::is_within;
 use roadstead_cluster::unix_ms;
 use roadstead_proto::rpc::policy::policies_client::PoliciesClient;
@@ -15,7 +16,7 @@ use serde_json::json;
 use tokio::time::sleep;
 use tonic::Code;
 
-use super::limits::{EDIT_BACKOFF, EDIT_RETRIES_MAX};
+use super::limits::{CALLS_CONCURRENT, EDIT_BACKOFF, EDIT_RETRIES_MAX};
 use super::print_warning;
 use super::remote::{CliError, Node, Options, print_either};
 use super::resources::edit::{document_of, edit};
@@ -151,13 +152,16 @@ struct Outcome {
 async fn run(options: &Options, change: &Change) -> Result<(), CliError> {
     let node = Node::connect(options).await?;
     let mut outcomes = vec![change_global(&node, change).await];
+    let mut projects = Vec::new();
     for entry in node.list_resources(Kind::Project, "").await? {
         let Resource { name, spec } = entry.resource.unwrap_or_default();
         if let Some(Spec::Project(project)) = spec {
             let policy = project.policy.unwrap_or_default();
-            outcomes.push(change_project(&node, change, &name, policy).await);
+            projects.push(change_project(&node, change, name, policy));
         }
     }
+    let projects = stream::iter(projects).buffered(CALLS_CONCURRENT);
+    outcomes.extend(projects.collect::<Vec<_>>().await);
     let (mut changed, mut failure) = (Vec::new(), None);
     for outcome in outcomes {
         for scope in change.scopes(&outcome.policy) {
@@ -244,17 +248,17 @@ async fn change_global(node: &Node, change: &Change) -> Outcome {
     }
 }
 
-async fn change_project(node: &Node, change: &Change, name: &str, stored: Policy) -> Outcome {
+async fn change_project(node: &Node, change: &Change, name: String, stored: Policy) -> Outcome {
     let mut policy = stored.clone();
-    let mut is_changed = Ok(change.apply(&mut policy, Some(name)));
+    let mut is_changed = Ok(change.apply(&mut policy, Some(&name)));
     if policy != stored {
         let changed = async |mut resource: Resource| {
             if let Some(Spec::Project(project)) = &mut resource.spec {
-                change.apply(project.policy.get_or_insert_default(), Some(name));
+                change.apply(project.policy.get_or_insert_default(), Some(&name));
             }
             Ok(document_of(resource))
         };
-        let edited = edit(node, Kind::Project, name, changed).await;
+        let edited = edit(node, Kind::Project, &name, changed).await;
         is_changed = edited.map(|_| true);
     }
     Outcome {

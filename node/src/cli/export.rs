@@ -18,7 +18,7 @@ use tonic::{Code, Status};
 use super::format::{count, size};
 use super::garbage_collect::run_as_owner;
 use super::import::print_finding;
-use super::limits::{EXPORT_ITEM_BYTES_MAX, EXPORT_WRITES_CONCURRENT};
+use super::limits::{CALLS_CONCURRENT, EXPORT_ITEM_BYTES_MAX};
 use super::progress;
 use super::remote::{CliError, Node, Options, Output, print, print_event};
 use crate::base::error::with_causes;
@@ -96,8 +96,6 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         run_as_owner(if tree.exists() { &tree } else { root })?;
     }
     let node = Node::connect(&arguments.options).await?;
-    // On one connection, the unread listing could use up the flow control window that blobs need.
-    let source = Node::connect(&arguments.options).await?;
     let failed = |error: Status| node.failed(&error);
     let mut client =
         MigrationClient::new(node.channel.clone()).max_decoding_message_size(EXPORT_ITEM_BYTES_MAX);
@@ -115,8 +113,8 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         .into_inner();
     let writes = items
         .map_err(failed)
-        .map_ok(|item| write(&source, &destination, item));
-    let mut writes = writes.try_buffer_unordered(EXPORT_WRITES_CONCURRENT);
+        .map_ok(|item| write(&node, &destination, item));
+    let mut writes = writes.try_buffer_unordered(CALLS_CONCURRENT);
 
     let spinner = progress::spinner(output).with_finish(ProgressFinish::AndClear);
     let mut report = Report::default();

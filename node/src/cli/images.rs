@@ -118,8 +118,8 @@ async fn list(
     only_untagged: bool,
 ) -> Result<(), CliError> {
     let mut client = BrowseClient::new(node.channel.clone()).max_decoding_message_size(usize::MAX);
-    let found = which.limit.collect(async |cursor, limit| {
-        let listing = Some(which.request(cursor, limit));
+    let found = which.limit.collect(async |cursor, missing| {
+        let listing = Some(which.request(cursor, missing));
         let page = client
             .list_images(ListImagesRequest {
                 listing,

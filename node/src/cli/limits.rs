@@ -75,9 +75,6 @@ pub(super) const MOVE_LEADER_WAIT: Duration = Duration::from_secs(60);
 /// Maximum size of one export item: the largest manifest with its name.
 pub(super) const EXPORT_ITEM_BYTES_MAX: usize = 5 << 20;
 
-/// Number of items that an export writes concurrently.
-pub(super) const EXPORT_WRITES_CONCURRENT: usize = 8;
-
 /// How often `garbage-collect` checks whether the node that it started is ready.
 pub(crate) const STARTUP_POLL: Duration = Duration::from_millis(50);
 

@@ -149,11 +149,7 @@ pub(super) async fn apply(arguments: Apply) -> Result<(), CliError> {
         effects.lines = change.effects;
         effects.document["policy"] = change.document;
     }
-    for name in projects.keys() {
-        effects
-            .add_project(&node, global.clone(), name, &projects)
-            .await?;
-    }
+    Box::pin(effects.add_projects(&node, global.as_ref(), &projects)).await?;
     report(
         arguments.options.output,
         &results,

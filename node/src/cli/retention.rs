@@ -1,18 +1,21 @@
 //! `roadstead retention`: previews and runs the retention rules.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use futures::{StreamExt, TryStreamExt, stream};
 use roadstead_cluster::resources::is_within;
 use roadstead_proto::rpc::policy::policies_client::PoliciesClient;
 use roadstead_proto::rpc::policy::{
-    ExpiredTags, KeptTag, ListExpiredTagsRequest, RetentionTotals, RunRetentionRequest,
+    ExpiredTags, KeptTag, ListExpiredTagsRequest, Policy, RetentionTotals, RunRetentionRequest,
 };
 use serde::Serialize;
 use serde_json::json;
 
 use super::format::{count, size, time};
+use super::limits::CALLS_CONCURRENT;
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print, print_either, print_json};
 use super::resources::policies::Policies;
 use super::table::{Table, left, right};
@@ -98,13 +101,11 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
     let requests = Box::pin(requests(&node, repository, file.unwrap_or_default())).await?;
     let mut totals = Totals::default();
     if options.output == Output::Table {
-        for request in requests {
-            totals.visit(&node, request, print_table).await?;
-        }
+        totals.visit(&node, requests, print_table).await?;
         return print(&totals.to_string());
     }
     let (mut tags, mut kept) = (Vec::new(), Vec::new());
-    let mut collect = |expired: ExpiredTags| {
+    let collect = |expired: ExpiredTags| {
         for KeptTag { tag, rule, reason } in expired.kept {
             let (repository, rule) = (&expired.repository, Some(rule).filter(|it| !it.is_empty()));
             kept.push(
@@ -126,9 +127,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
         }
         Ok(())
     };
-    for request in requests {
-        totals.visit(&node, request, &mut collect).await?;
-    }
+    totals.visit(&node, requests, collect).await?;
     let mut document = json!({ "total": totals });
     document["tags"] = tags.into();
     document["kept"] = kept.into();
@@ -145,18 +144,25 @@ async fn requests(
     super::policy::require_support(node, file.global.iter().chain(projects.values())).await?;
     let is_outermost =
         |name: &&String| !projects.keys().any(|it| it != *name && is_within(name, it));
-    let scopes = if repository.is_none() && file.global.is_none() && !projects.is_empty() {
-        projects.keys().filter(is_outermost).cloned().collect()
-    } else {
-        vec![repository.unwrap_or_default()]
-    };
-    let request = |repository| ListExpiredTagsRequest {
+    let request = |repository, projects| ListExpiredTagsRequest {
         repository,
         policy: file.global.clone(),
-        projects: projects.clone(),
+        projects,
         lists_kept: true,
     };
-    Ok(scopes.into_iter().map(request).collect())
+    if repository.is_some() || file.global.is_some() || projects.is_empty() {
+        return Ok(vec![request(repository.unwrap_or_default(), projects)]);
+    }
+    let names = projects.keys().filter(is_outermost);
+    let requests = names.map(|name| request(name.clone(), related(&projects, name)));
+    Ok(requests.collect())
+}
+
+/// Returns the policies of a project and of those around and inside it.
+pub(super) fn related(projects: &BTreeMap<String, Policy>, name: &str) -> BTreeMap<String, Policy> {
+    let all = projects.iter();
+    let related = all.filter(|(other, _)| is_within(name, other) || is_within(other, name));
+    BTreeMap::from_iter(related.map(|(other, policy)| (other.clone(), policy.clone())))
 }
 
 impl Totals {
@@ -164,18 +170,21 @@ impl Totals {
         self.tags + self.manifests + self.postponed + self.waiting > 0
     }
 
-    /// Requests a preview, adds it up, and passes each part of it to `visit`.
+    /// Requests previews, adds them up, and passes each of their parts to `visit`.
     async fn visit(
         &mut self,
         node: &Node,
-        request: ListExpiredTagsRequest,
+        requests: Vec<ListExpiredTagsRequest>,
         mut visit: impl FnMut(ExpiredTags) -> Result<(), CliError>,
     ) -> Result<(), CliError> {
         let failed = |status| node.failed(&status);
-        let mut client = PoliciesClient::new(node.channel.clone());
-        let response = client.list_expired_tags(request).await;
-        let mut stream = response.map_err(failed)?.into_inner();
-        while let Some(expired) = stream.message().await.map_err(failed)? {
+        let responses = stream::iter(requests).map(|request| async move {
+            let mut client = PoliciesClient::new(node.channel.clone());
+            let response = client.list_expired_tags(request).await;
+            response.map(tonic::Response::into_inner)
+        });
+        let mut parts = responses.buffered(CALLS_CONCURRENT).try_flatten();
+        while let Some(expired) = parts.try_next().await.map_err(failed)? {
             for tag in &expired.tags {
                 self.tags += u64::from(!tag.tag.is_empty()) + tag.attached_tags.len() as u64;
                 self.manifests += tag.manifests;
@@ -196,7 +205,7 @@ pub(super) async fn totals(
     request: ListExpiredTagsRequest,
 ) -> Result<Totals, CliError> {
     let mut totals = Totals::default();
-    totals.visit(node, request, |_| Ok(())).await?;
+    totals.visit(node, vec![request], |_| Ok(())).await?;
     Ok(totals)
 }
 

@@ -12,7 +12,7 @@ use serde_json::json;
 use tonic::{Response, Status, Streaming};
 
 use super::audit::or_dash;
-use super::browse::{self, Limit};
+use super::browse::{self, Limit, page_limit};
 use super::format::{age, count, size, time};
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::table::{Table, left, right};
@@ -123,14 +123,14 @@ async fn list(
 ) -> Result<(), CliError> {
     let mut client = TrashClient::new(node.channel.clone());
     let mut is_partial = false;
-    let found = limit.collect(async |cursor, limit| {
+    let found = limit.collect(async |cursor, missing| {
         let repository = repository.clone();
         let page = client
             .list_trash(ListTrashRequest {
                 repository,
                 run,
                 cursor,
-                limit,
+                limit: page_limit(missing),
             })
             .await?
             .into_inner();

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use console::Term;
+use futures::{StreamExt, TryStreamExt, stream};
 use roadstead_cluster::metadata::pushes::WORKLOAD_PREFIX;
 use roadstead_cluster::milliseconds;
 use roadstead_proto::rpc::admin::credentials_client::CredentialsClient;
@@ -19,6 +20,7 @@ use serde_json::{Value, json};
 use tonic::Code;
 
 use super::format::time;
+use super::limits::CALLS_CONCURRENT;
 use super::prompt::Confirmation;
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::table::{Table, left};
@@ -283,7 +285,7 @@ async fn revoke_workloads(node: &Node, prefix: &str) -> Result<(), CliError> {
     }
 }
 
-/// Revokes the credentials of one user at a time, so it can be repeated after an interruption.
+/// Revokes the credentials of each user separately, so it can be repeated after an interruption.
 async fn revoke_many(node: &Node, output: Output, prefix: &str) -> Result<(), CliError> {
     let prefix = &Namespace::canonical(prefix);
     revoke_workloads(node, prefix).await?;
@@ -295,9 +297,9 @@ async fn revoke_many(node: &Node, output: Output, prefix: &str) -> Result<(), Cl
     });
     let names = Vec::from_iter(users.into_iter().map(|user| user.name));
     let caller = node.identity().await.unwrap_or_default().user;
-    for name in names.iter().filter(|name| **name != caller) {
-        revoke_name(node, name).await?;
-    }
+    let others = stream::iter(names.iter().filter(|name| **name != caller)).map(Ok);
+    let revoked = others.try_for_each_concurrent(CALLS_CONCURRENT, |name| revoke_name(node, name));
+    revoked.await?;
     let robots = robots_of(node, |user| user.starts_with(prefix)).await?;
     let mut text = format!(
         "users whose sessions and personal tokens were revoked: {}",

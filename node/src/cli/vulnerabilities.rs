@@ -13,11 +13,11 @@ use serde_json::{Value, json};
 use tonic::Status;
 
 use super::audit::or_dash;
+use super::browse::page_limit;
 use super::format::time;
 use super::limits::SCAN_POLL_INTERVAL;
 use super::remote::{Channel, CliError, EXIT_CODES, Node, Options, print, print_either};
 use super::table::{Table, left, right};
-use crate::manage::browse::limits::PAGE_MAX;
 use crate::manage::browse::{Coverage, present, short_digest};
 use crate::supply_chain::vulnerabilities::Counts;
 
@@ -166,7 +166,8 @@ async fn search(
 ) -> Result<AffectedPage, Status> {
     let mut images = Vec::new();
     loop {
-        request.limit = (limit as usize - images.len()).min(PAGE_MAX) as u32;
+        request.bulk_limit = limit - images.len() as u32;
+        request.limit = page_limit(request.bulk_limit);
         let page = client.list_affected_images(request.clone()).await?;
         let mut page = page.into_inner();
         images.append(&mut page.images);

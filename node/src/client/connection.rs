@@ -22,7 +22,9 @@ use tonic::transport::Endpoint;
 
 pub(crate) use super::channel::Channel;
 use super::error::CliError;
-use super::limits::{CONNECT_TIMEOUT, KEEPALIVE, RESPONSE_TIMEOUT};
+use super::limits::{
+    CONNECT_TIMEOUT, CONNECTION_WINDOW_BYTES, KEEPALIVE, RESPONSE_TIMEOUT, STREAM_WINDOW_BYTES,
+};
 use crate::base::error::with_causes;
 use crate::config::Address;
 
@@ -139,6 +141,8 @@ pub(super) fn endpoint(address: impl Display) -> Result<Endpoint, tonic::transpo
     Ok(Endpoint::from_shared(format!("http://{address}"))?
         .connect_timeout(CONNECT_TIMEOUT)
         .timeout(RESPONSE_TIMEOUT)
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .http2_keep_alive_interval(KEEPALIVE)
         .keep_alive_timeout(KEEPALIVE))
 }

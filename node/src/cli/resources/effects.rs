@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use roadstead_cluster::resources::is_within;
+use futures::{StreamExt, TryStreamExt, stream};
 use roadstead_proto::rpc::policy::{ListExpiredTagsRequest, Policy};
 use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::resource_result::Effect;
 use roadstead_proto::rpc::resources::{ApplyResourcesRequest, Kind, ProjectPart, ResourceResults};
 use serde_json::{Value, json};
 
+use crate::cli::limits::CALLS_CONCURRENT;
 use crate::cli::remote::{CliError, Node};
 use crate::cli::{denied, retention};
 
@@ -48,43 +49,58 @@ pub(super) fn changed_projects(
 }
 
 impl Effects {
-    /// Adds what the gate would refuse in a project, and what retention would remove from it.
-    pub(super) async fn add_project(
+    /// Adds the effects of each project's policy.
+    pub(super) async fn add_projects(
         &mut self,
         node: &Node,
-        global: Option<Policy>,
-        name: &str,
+        global: Option<&Policy>,
         projects: &BTreeMap<String, Policy>,
     ) -> Result<(), CliError> {
-        let policy = &projects[name];
-        let mut lines = Vec::new();
-        if let Some(Some(images)) = if_member(denied::list(node, policy, name).await)? {
-            lines = denied::lines(&images);
-            self.document["projects"][name]["denied_images"] =
-                images.iter().map(denied::to_json).collect();
-        }
-        let mut related = projects.clone();
-        related.retain(|other, _| is_within(name, other) || is_within(other, name));
-        let request = ListExpiredTagsRequest {
-            repository: name.to_owned(),
-            policy: global,
-            projects: related,
-            lists_kept: false,
-        };
-        // Without its own rules, a project's tags can fall to the rules around it.
-        if let Some(totals) = if_member(retention::totals(node, request).await)?
-            && (!policy.retention.is_empty() || totals.removes_something())
-        {
-            lines.push(totals.to_string());
-            self.document["projects"][name]["retention"] = json!(totals);
-        }
-        if !lines.is_empty() {
-            self.lines.push(format!("under the policy of {name}:"));
-            self.lines
-                .extend(lines.iter().map(|line| format!("  {line}")));
+        let previews = stream::iter(projects.keys()).map(|name| async move {
+            let effects = of_project(node, global.cloned(), name, projects).await?;
+            Ok::<_, CliError>((name, effects))
+        });
+        let mut previews = previews.buffered(CALLS_CONCURRENT);
+        while let Some((name, Self { lines, document })) = previews.try_next().await? {
+            if !document.is_null() {
+                self.document["projects"][name] = document;
+            }
+            if !lines.is_empty() {
+                self.lines.push(format!("under the policy of {name}:"));
+                self.lines
+                    .extend(lines.iter().map(|line| format!("  {line}")));
+            }
         }
         Ok(())
     }
+}
+
+/// Returns what the gate would refuse in a project, and what retention would remove from it.
+async fn of_project(
+    node: &Node,
+    global: Option<Policy>,
+    name: &str,
+    projects: &BTreeMap<String, Policy>,
+) -> Result<Effects, CliError> {
+    let (policy, mut effects) = (&projects[name], Effects::default());
+    if let Some(Some(images)) = if_member(denied::list(node, policy, name).await)? {
+        effects.lines = denied::lines(&images);
+        effects.document["denied_images"] = images.iter().map(denied::to_json).collect();
+    }
+    let request = ListExpiredTagsRequest {
+        repository: name.to_owned(),
+        policy: global,
+        projects: retention::related(projects, name),
+        lists_kept: false,
+    };
+    // Without its own rules, a project's tags can fall to the rules around it.
+    if let Some(totals) = if_member(retention::totals(node, request).await)?
+        && (!policy.retention.is_empty() || totals.removes_something())
+    {
+        effects.lines.push(totals.to_string());
+        effects.document["retention"] = json!(totals);
+    }
+    Ok(effects)
 }
 
 /// The creator of a project is not its member yet, and has no images in it.

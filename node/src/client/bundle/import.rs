@@ -240,40 +240,51 @@ impl<'a> Importer<'a> {
         if !quotas::apply(self.client, &self.name).await? {
             return Ok(demands);
         }
-        for image in &self.images {
-            let prepared = self.prepare(image, arrivals.fate(&image.root), None);
-            let status = match Box::pin(prepared).await {
-                Ok(Ok(work)) => {
-                    let size = |(digest, blob): (&'a Digest, Blob)| {
-                        let size = self.bundle.blobs.get(digest).copied();
-                        Some((digest, size.or((!blob.is_optional).then_some(blob.size))?))
-                    };
-                    let blobs = work.blobs.into_iter().filter_map(size).collect();
-                    let is_refused = self.options.requires_pullable
-                        && self
-                            .forecast(image)
-                            .await
-                            .is_some_and(|answer| is_refusal(&answer));
-                    demands.push((
-                        &image.root,
-                        is_refused,
-                        Demand::of(self.client, &self.name, blobs).await?,
-                    ));
-                    work.withheld.unwrap_or(if is_refused {
-                        Status::Failed
-                    } else {
-                        Status::Imported
-                    })
-                }
-                Ok(Err(outcome)) => outcome.status,
-                Err(error) => error
-                    .into_reason(self.client)
-                    .await
-                    .map(|_| Status::Failed)?,
-            };
-            arrivals.record(image, status);
+        let mut rest = self.images.as_slice();
+        while !rest.is_empty() {
+            let images;
+            (images, rest) = rest.split_at(self.independent(rest));
+            let found = stream::iter(images).map(|it| self.demand(it, arrivals.fate(&it.root)));
+            let found: Vec<_> = found.buffered(LOOKUPS_MAX).try_collect().await?;
+            for (image, (status, demand)) in images.iter().zip(found) {
+                arrivals.record(image, status);
+                demands.extend(demand);
+            }
         }
         Ok(demands)
+    }
+
+    /// Returns the expected status of an image, and its entry in [`Self::demands`] if it needs writes.
+    async fn demand(
+        &self,
+        image: &'a Image,
+        fate: Fate,
+    ) -> Result<(Status, Option<(&'a Entry, bool, Demand<'a>)>), Error> {
+        let work = match Box::pin(self.prepare(image, fate, None)).await {
+            Ok(Ok(work)) => work,
+            Ok(Err(outcome)) => return Ok((outcome.status, None)),
+            Err(error) => {
+                error.into_reason(self.client).await?;
+                return Ok((Status::Failed, None));
+            }
+        };
+        let size = |(digest, blob): (&'a Digest, Blob)| {
+            let size = self.bundle.blobs.get(digest).copied();
+            Some((digest, size.or((!blob.is_optional).then_some(blob.size))?))
+        };
+        let blobs = work.blobs.into_iter().filter_map(size).collect();
+        let is_refused = self.options.requires_pullable
+            && self
+                .forecast(image)
+                .await
+                .is_some_and(|answer| is_refusal(&answer));
+        let demand = Demand::of(self.client, &self.name, blobs).await?;
+        let status = work.withheld.unwrap_or(if is_refused {
+            Status::Failed
+        } else {
+            Status::Imported
+        });
+        Ok((status, Some((&image.root, is_refused, demand))))
     }
 
     /// Returns how many of the first images can be imported concurrently. Under retention, each image

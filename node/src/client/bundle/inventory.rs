@@ -76,8 +76,12 @@ impl Inventory {
         // Retention may have left a repository without tags.
         let mut all = catalog(client).await.unwrap_or_default();
         all.retain(|name| selectors.iter().any(|it| it.covers(name.as_str())));
-        for name in BTreeSet::from_iter(wanted.iter().map(|it| &it.repository).chain(&all)) {
-            let retention = unthrottled(|| client.retention(name)).await?;
+        let names = BTreeSet::from_iter(wanted.iter().map(|it| &it.repository).chain(&all));
+        let rules = stream::iter(names)
+            .map(|name| async move { (name, unthrottled(|| client.retention(name)).await) });
+        let mut rules = rules.buffered(LOOKUPS_MAX);
+        while let Some((name, retention)) = rules.next().await {
+            let retention = retention?;
             if !retention.rules.is_empty() {
                 inventory.retention.insert(name.clone(), retention);
             }

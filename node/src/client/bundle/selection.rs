@@ -6,7 +6,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::str::FromStr;
 
-use futures::{StreamExt, stream};
+use futures::{FutureExt, StreamExt, stream};
 use roadstead_proto::digest_tag::cosign_subject;
 use roadstead_proto::selector::{TagSelector, check_pattern, is_expression};
 use roadstead_proto::{Digest, Reference, RepositoryGlob, RepositoryName, Tag};
@@ -291,11 +291,13 @@ impl Search<'_> {
                 references.push(Reference::Digest(digest.clone()));
             }
         } else {
-            for tag in tags
-                .iter()
-                .filter(|it| selector.tag_selector().selects(it.as_str()))
-            {
-                if !self.is_attached(name, tag).await? {
+            let tag_selector = selector.tag_selector();
+            let selected = tags.iter().filter(|it| tag_selector.selects(it.as_str()));
+            let checks = stream::iter(selected)
+                .map(|tag| self.is_attached(name, tag).map(move |it| (tag, it)));
+            let mut checks = checks.buffered(LOOKUPS_MAX);
+            while let Some((tag, is_attached)) = checks.next().await {
+                if !is_attached? {
                     references.push(Reference::Tag(tag.clone()));
                 }
             }

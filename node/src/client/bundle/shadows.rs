@@ -2,8 +2,10 @@
 
 use std::collections::HashMap;
 
+use futures::{StreamExt, TryStreamExt, stream};
 use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 
+use super::limits::LOOKUPS_MAX;
 use super::{Error, Row, Status, unthrottled};
 use crate::base::remote_registry::{Client, mirror};
 
@@ -21,11 +23,15 @@ pub(super) async fn mark(
         .filter(|row| matches!(row.status, Status::Imported | Status::Unchanged))
         .filter_map(|row| Some((row.name.clone(), row.digest.clone()?)))
         .collect();
-    for row in rows
-        .iter_mut()
-        .filter(|row| arrived.contains_key(&row.name))
-    {
-        let Some(other) = shadow(client, row, &arrived).await? else {
+    let arrived = &arrived;
+    let is_arrived = |row: &&mut Row| arrived.contains_key(&row.name);
+    let lookups = stream::iter(rows.iter_mut().filter(is_arrived)).map(|row| async move {
+        let other = shadow(client, row, arrived).await;
+        other.map(|other| (row, other))
+    });
+    let mut lookups = lookups.buffered(LOOKUPS_MAX);
+    while let Some((row, other)) = lookups.try_next().await? {
+        let Some(other) = other else {
             continue;
         };
         let shadowed = format!(

@@ -7,6 +7,9 @@ use std::time::Duration;
 pub(crate) const PAGE_DEFAULT: usize = 50;
 pub(crate) const PAGE_MAX: usize = 500;
 
+/// Items per page for the CLI, which follows the cursors. Each page scans the whole list.
+pub(super) const BULK_PAGE_MAX: usize = 5_000;
+
 /// Bytes of a filter or search: enough for the longest name with a tag and a digest.
 pub(crate) const QUERY_BYTES_MAX: usize = 600;
 

@@ -11,7 +11,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::Error;
-use super::limits::{PAGE_DEFAULT, PAGE_MAX, QUERY_BYTES_MAX};
+use super::limits::{BULK_PAGE_MAX, PAGE_DEFAULT, PAGE_MAX, QUERY_BYTES_MAX};
 use super::text::compare_versions;
 
 /// One page of a counted list.
@@ -183,6 +183,14 @@ impl Listing {
     /// Returns the listing with pages of another size.
     pub(super) fn with_limit(self, limit: usize) -> Self {
         Self { limit, ..self }
+    }
+
+    /// Applies the `bulk_limit` of a gRPC request.
+    pub(crate) fn with_bulk_limit(self, limit: u32) -> Self {
+        match limit as usize {
+            0 => self,
+            limit => self.with_limit(limit.min(BULK_PAGE_MAX)),
+        }
     }
 
     /// Returns the sorted value and the name of the row at the cursor.

@@ -9,7 +9,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::document::{self, Document, Entry};
-use super::limits::{ENTRIES_MAX, STORE_READS, STORE_TIMEOUT};
+use super::limits::{ENTRIES_MAX, PAGE_MAX, STORE_READS, STORE_TIMEOUT};
 use super::{Browser, Kind, Verdict, present};
 use crate::content::registry::omitted;
 use crate::supply_chain::gate::Decision;
@@ -157,15 +157,14 @@ impl Browser {
                 verdict.is_outdated |= awaits_update && verdict.scanned_at_unix_ms.is_some();
             }
         }
-        let pending: Vec<_> = summaries
-            .into_iter()
-            .map(|it| self.complete_one(name, it))
-            .collect();
-        let all = stream::iter(pending)
-            .buffer_unordered(STORE_READS)
-            .collect::<()>();
-        if tokio::time::timeout(STORE_TIMEOUT, all).await.is_err() {
-            tracing::warn!(repository = %name, "timed out reading platforms and signatures");
+        for summaries in summaries.chunks_mut(PAGE_MAX) {
+            let pending = summaries.iter_mut().map(|it| self.complete_one(name, it));
+            let all = stream::iter(Vec::from_iter(pending)).buffer_unordered(STORE_READS);
+            let all = tokio::time::timeout(STORE_TIMEOUT, all.collect::<()>());
+            if all.await.is_err() {
+                tracing::warn!(repository = %name, "timed out reading platforms and signatures");
+                break;
+            }
         }
     }
 

@@ -49,7 +49,7 @@ pub(super) const FIRST_CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) const PAGE_MAX: usize = 1_000;
 
 /// Encoded bytes after which a page ends, so that it fits in a gRPC message.
-pub(super) const PAGE_BYTES_MAX: usize = 2 << 20;
+pub(crate) const PAGE_BYTES_MAX: usize = 2 << 20;
 
 /// Robots on one page. A page of the largest accounts still fits in a gRPC message.
 pub(super) const ROBOT_PAGE_MAX: usize = 150;
