@@ -12,6 +12,19 @@
     reason = "generated from the .proto files"
 )]
 
+use serde::{Serialize, Serializer};
+
+/// Serializes a field for which protobuf's default value means that it is absent.
+fn null_if_empty<T, S>(value: &T, serializer: S) -> Result<S::Ok, S::Error>
+where
+    T: Default + PartialEq + Serialize,
+    S: Serializer,
+{
+    (*value != T::default())
+        .then_some(value)
+        .serialize(serializer)
+}
+
 /// The administration service.
 pub mod admin {
     pub use v1::*;

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use roadstead_proto::rpc::resources::explain_project_access_request::FileGroups;
 use roadstead_proto::rpc::resources::{
-    AccessHolder, ExplainProjectAccessRequest, ListAccessRequest, ProjectAccess,
+    ExplainProjectAccessRequest, ListAccessRequest, ProjectAccess,
 };
 use roadstead_proto::{Reference, RepositoryName};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::remote::{CliError, Node, Options, Output, print_either};
 use super::table::{Table, left};
@@ -16,7 +16,7 @@ use crate::auth::User;
 use crate::auth::explanation::{Question, Reason};
 use crate::config::sign_in::Namespace;
 use crate::config::{Action, ROBOT_PREFIX, Rules};
-use crate::manage::browse::{DENIED_ACCOUNT, parse_image};
+use crate::manage::browse::{DENIED_ACCOUNT, parse_image, present};
 use crate::manage::resources::{show_holder, show_status};
 
 #[derive(Debug, Args)]
@@ -128,7 +128,7 @@ fn print_answer(
         "verdict": verdict,
         "reasons": answer.reasons,
         "image": image.as_ref().map(|image| json!({ "result": image.result, "reasons": image.reasons })),
-        "groups_as_of_unix_ms": known_time(answer.groups_as_of_unix_ms),
+        "groups_as_of_unix_ms": present(answer.groups_as_of_unix_ms),
         "notes": answer.notes,
     });
     print_either(output, &document, &with_notes(text, &answer.notes))?;
@@ -163,35 +163,11 @@ async fn run_list(list: &List, options: &Options) -> Result<(), CliError> {
     let document = json!({
         "repository": repository,
         "action": action,
-        "holders": answer.holders.iter().map(holder_document).collect::<Value>(),
+        "holders": answer.holders,
         "is_complete": answer.is_complete,
         "notes": answer.notes,
     });
     print_either(options.output, &document, &with_notes(text, &answer.notes))
-}
-
-fn holder_document(holder: &AccessHolder) -> Value {
-    let given = |text: &str| (!text.is_empty()).then(|| text.to_owned());
-    let sources = holder.sources.iter().map(|source| {
-        json!({
-            "kind": source.kind,
-            "description": source.description,
-            "rule_index": source.rule_index,
-            "project": given(&source.project),
-            "group": given(&source.group),
-        })
-    });
-    json!({
-        "kind": holder.kind,
-        "name": given(&holder.name),
-        "status": holder.status,
-        "groups_as_of_unix_ms": known_time(holder.groups_as_of_unix_ms),
-        "sources": sources.collect::<Value>(),
-    })
-}
-
-fn known_time(unix_ms: u64) -> Option<u64> {
-    (unix_ms > 0).then_some(unix_ms)
 }
 
 fn with_notes(mut text: String, notes: &[String]) -> String {

@@ -5,7 +5,7 @@ use std::io;
 use clap::{Args, Subcommand};
 use roadstead_proto::rpc::events::events_client::EventsClient;
 use roadstead_proto::rpc::events::{AuditEntry, AuditPage, ListAuditEntriesRequest};
-use serde_json::{Value, json};
+use serde_json::json;
 use tonic::{Response, Status};
 
 use super::format::time;
@@ -212,8 +212,7 @@ pub(super) fn or_dash(text: &str) -> String {
 }
 
 pub(super) fn print_page(output: Output, page: &AuditPage, table: &Table) -> Result<(), CliError> {
-    let entries: Vec<_> = page.entries.iter().map(document).collect();
-    let document = json!({ "entries": entries, "next": page.next });
+    let document = json!({ "entries": page.entries, "next": page.next });
     print_either(output, &document, &table.to_string())?;
     if let Some(next) = page.next {
         write_line(
@@ -222,23 +221,4 @@ pub(super) fn print_page(output: Output, page: &AuditPage, table: &Table) -> Res
         );
     }
     Ok(())
-}
-
-fn document(entry: &AuditEntry) -> Value {
-    json!({
-        "sequence": entry.sequence,
-        "at_unix_ms": entry.at_unix_ms,
-        "action": entry.action,
-        "repository": entry.repository,
-        "tag": entry.tag,
-        "digest": entry.digest,
-        "previous_digest": entry.previous_digest,
-        "detail": entry.detail,
-        "error": entry.error,
-        "user": entry.user,
-        "credential": entry.credential,
-        "address": entry.address,
-        "user_agent": entry.user_agent,
-        "request_id": entry.request_id,
-    })
 }

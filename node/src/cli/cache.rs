@@ -2,8 +2,8 @@
 
 use clap::{Args, Subcommand};
 use roadstead_proto::rpc::admin::cache_client::CacheClient;
-use roadstead_proto::rpc::admin::{GetCacheStatusRequest, NodeCache, WarmCacheRequest, WarmedNode};
-use serde_json::{Value, json};
+use roadstead_proto::rpc::admin::{GetCacheStatusRequest, WarmCacheRequest};
+use serde_json::json;
 
 use super::audit::or_dash;
 use super::format::{count, size};
@@ -93,25 +93,8 @@ async fn status(node: &Node, output: Output) -> Result<(), CliError> {
             state.to_owned(),
         ]);
     }
-    let document = json!({ "nodes": Vec::from_iter(nodes.iter().map(cache_json)) });
+    let document = json!({ "nodes": nodes });
     print_either(output, &document, &table.to_string())
-}
-
-fn cache_json(cache: &NodeCache) -> Value {
-    json!({
-        "node": cache.node,
-        "address": cache.address,
-        "failure": cache.failure,
-        "is_enabled": cache.is_enabled,
-        "directory": cache.directory,
-        "blobs": cache.blobs,
-        "size": cache.size,
-        "capacity": cache.capacity,
-        "hits": cache.hits,
-        "misses": cache.misses,
-        "evictions": cache.evictions,
-        "errors": cache.errors,
-    })
 }
 
 async fn warm(node: &Node, output: Output, request: WarmCacheRequest) -> Result<(), CliError> {
@@ -147,10 +130,8 @@ async fn warm(node: &Node, output: Output, request: WarmCacheRequest) -> Result<
             state.unwrap_or("warm").to_owned(),
         ]);
     }
-    let document = json!({
-        "digest": nodes.first().map(|warmed| &warmed.digest),
-        "nodes": Vec::from_iter(nodes.iter().map(warmed_json)),
-    });
+    let digest = nodes.first().map(|warmed| &warmed.digest);
+    let document = json!({ "digest": digest, "nodes": nodes });
     print_either(output, &document, &table.to_string())?;
     match nodes
         .iter()
@@ -163,15 +144,4 @@ async fn warm(node: &Node, output: Output, request: WarmCacheRequest) -> Result<
             count(cold as u64, "node")
         ))),
     }
-}
-
-fn warmed_json(warmed: &WarmedNode) -> Value {
-    json!({
-        "node": warmed.node,
-        "address": warmed.address,
-        "failure": warmed.failure,
-        "blobs": warmed.blobs,
-        "size": warmed.size,
-        "downloaded": warmed.downloaded,
-    })
 }

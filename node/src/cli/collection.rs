@@ -65,9 +65,9 @@ async fn show_status(mut node: Node, output: Output) -> Result<(), CliError> {
     let mut status = status.into_inner();
     leave_out_attachments(&node, &mut status).await;
     super::in_use::warn_of_awaited(&node).await;
-    let (mut document, mut shown) = (status_json(&status), &status);
+    let (mut document, mut shown) = (json!(status), &status);
     if let Some(leader) = &status.leader {
-        document["leader"] = status_json(leader);
+        document["leader"] = json!(leader);
         // Only the leader collects, but an alarm on this node must not be hidden.
         if status.alarm.is_empty() {
             shown = leader;
@@ -89,59 +89,6 @@ async fn leave_out_attachments(node: &Node, status: &mut CollectionStatus) {
             backlog.manifests = pending.untagged_manifests;
         }
     }
-}
-
-fn status_json(status: &CollectionStatus) -> Value {
-    let backlog = status.backlog.unwrap_or_default();
-    json!({
-        "is_leader": status.is_leader,
-        "is_paused": status.is_paused,
-        "is_read_only": status.is_read_only,
-        "alarm": (!status.alarm.is_empty()).then_some(&status.alarm),
-        "phase": status.phase,
-        "rate": status.rate,
-        "pace": status.pace,
-        "backlog": {
-            "links": backlog.links,
-            "objects": backlog.objects,
-            "manifests": backlog.manifests,
-            "oldest_object_age_ms": backlog.oldest_object_age_ms,
-            "oldest_link_overdue_ms": backlog.oldest_link_overdue_ms,
-            "counted_up_to": backlog.counted_up_to,
-        },
-        "collected": collected_json(&status.collected.unwrap_or_default()),
-        "last_sweep": status.last_sweep.as_ref().map(sweep_json),
-        "grace_ms": status.grace_ms,
-        "reading_delay_ms": status.reading_delay_ms,
-        "upload_age_ms": status.upload_age_ms,
-        "untagged_age_ms": status.untagged_age_ms,
-        "untagged_repositories": status.untagged_repositories,
-    })
-}
-
-fn collected_json(collected: &Collected) -> Value {
-    json!({
-        "uploads": collected.uploads,
-        "manifests": collected.manifests,
-        "links": collected.links,
-        "objects": collected.objects,
-        "bytes": collected.bytes,
-        "orphans": collected.orphans,
-        "leftovers": collected.leftovers,
-        "failures": collected.failures,
-    })
-}
-
-fn sweep_json(sweep: &Sweep) -> Value {
-    json!({
-        "started_at_unix_ms": sweep.started_at_unix_ms,
-        "duration_ms": sweep.duration_ms,
-        "objects": sweep.objects,
-        "orphans": sweep.orphans,
-        "leftovers": sweep.leftovers,
-        "foreign": sweep.foreign,
-        "error": (!sweep.error.is_empty()).then_some(&sweep.error),
-    })
 }
 
 /// Describes the collector's state in one line.
@@ -283,11 +230,11 @@ fn sweep_facts(table: &mut Table, sweep: &Sweep) {
 fn progress_json(event: &CollectionProgress) -> Value {
     json!({
         "phase": event.phase,
-        "collected": collected_json(&event.collected.unwrap_or_default()),
+        "collected": event.collected.unwrap_or_default(),
         "is_finished": event.is_finished,
         "keeps_versions": event.keeps_versions,
         "trash": { "tags": event.trashed_tags, "manifests": event.trashed_manifests, "in_use": event.trashed_in_use },
-        "sweep": event.sweep.as_ref().map(sweep_json),
+        "sweep": event.sweep,
     })
 }
 
@@ -351,36 +298,7 @@ async fn explain(mut node: Node, output: Output, digest: String) -> Result<(), C
     let explanation = response.await.map_err(|error| node.failed(&error))?;
     let explanation = explanation.into_inner();
     let text = explanation_text(&explanation);
-    print_either(output, &explanation_json(&explanation), &text)
-}
-
-fn explanation_json(explanation: &Explanation) -> Value {
-    let kept = explanation.kept.iter().map(|kept| {
-        json!({
-            "repository": kept.repository,
-            "tags": kept.tags,
-            "referenced_by": kept.referenced_by,
-            "hold_remaining_ms": kept.hold_remaining_ms,
-            "unheld_for_ms": kept.unheld_for_ms,
-            "expires_in_ms": kept.expires_in_ms,
-            "subject": (!kept.subject.is_empty()).then_some(&kept.subject),
-            "is_deleting": kept.is_deleting,
-            "is_trashed": kept.is_trashed,
-            "used_by": kept.used_by,
-        })
-    });
-    json!({
-        "digest": explanation.digest,
-        "is_manifest": explanation.is_manifest,
-        "blob": explanation.blob.as_ref().map(|blob| json!({
-            "size": blob.size,
-            "object_key": blob.object_key,
-            "is_damaged": blob.is_damaged,
-            "committed_at_unix_ms": blob.committed_at_unix_ms,
-        })),
-        "kept": kept.collect::<Vec<_>>(),
-        "has_more": explanation.has_more,
-    })
+    print_either(output, &json!(explanation), &text)
 }
 
 fn explanation_text(explanation: &Explanation) -> String {

@@ -9,10 +9,9 @@ use clap::{Args, Subcommand};
 use roadstead_cluster::milliseconds;
 use roadstead_proto::rpc::admin::in_use_client::InUseClient;
 use roadstead_proto::rpc::admin::{
-    BindSourceRequest, ForgetSourceRequest, ListSourcesRequest, ReportInUseRequest,
-    ReportInUseResponse, Source,
+    BindSourceRequest, ForgetSourceRequest, ListSourcesRequest, ReportInUseRequest, Source,
 };
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::audit::or_dash;
 use super::format::{count, time};
@@ -102,7 +101,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 .await
                 .map_err(failed)?
                 .into_inner();
-            (source_json(&source), table(&[source]))
+            (json!(source), table(&[source]))
         }
         Command::Report {
             source,
@@ -122,25 +121,21 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 .await
                 .map_err(failed)?
                 .into_inner();
-            let ReportInUseResponse {
-                images,
-                added,
-                removed,
-                unresolved,
-                trashed,
-                restored,
-            } = response;
+            let mut document = json!(response);
+            document["unread"] = json!(unread);
+            let (added, removed, unresolved) =
+                (response.added, response.removed, response.unresolved);
             let mut text = format!(
                 "{source} protects {} ({added} added, {removed} removed)",
-                count(images, "digest")
+                count(response.images, "digest")
             );
-            for image in &restored {
+            for image in &response.restored {
                 text += &format!("\nrestored from the trash: {image}");
             }
             for object in &unread {
                 text += &format!("\nwarning: {object}");
             }
-            for image in &trashed {
+            for image in &response.trashed {
                 text += &format!(
                     "\nwarning: {image} is in use but in the trash; see `roadstead trash restore`"
                 );
@@ -151,10 +146,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                     count(unresolved, "tag")
                 );
             }
-            (
-                json!({ "images": images, "added": added, "removed": removed, "unresolved": unresolved, "trashed": trashed, "restored": restored, "unread": unread }),
-                text,
-            )
+            (document, text)
         }
         Command::List => {
             let sources = client
@@ -163,10 +155,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 .map_err(failed)?
                 .into_inner()
                 .sources;
-            (
-                json!({ "sources": Vec::from_iter(sources.iter().map(source_json)) }),
-                table(&sources),
-            )
+            (json!({ "sources": sources }), table(&sources))
         }
         Command::Delete { name, confirmation } => {
             let question = format!("Delete the source {name}, and stop protecting its images?");
@@ -194,19 +183,6 @@ fn read(file: &Path) -> Result<ReportInUseRequest, CliError> {
     };
     parsed.map_err(|reason| {
         CliError::usage(format!("{}: {reason}; nothing was changed", file.display()))
-    })
-}
-
-fn source_json(source: &Source) -> Value {
-    json!({
-        "name": source.name,
-        "identity": source.identity,
-        "repositories": source.repositories,
-        "silent_after_ms": source.silent_after_ms,
-        "reported_at_unix_ms": source.reported_at_unix_ms,
-        "images": source.images,
-        "is_silent": source.is_silent,
-        "unread": source.unread,
     })
 }
 

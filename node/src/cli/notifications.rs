@@ -56,8 +56,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
         Command::Status => {
             let response = client.list_endpoints(ListEndpointsRequest {}).await;
             let endpoints = response.map_err(failed)?.into_inner().endpoints;
-            let documents: Vec<_> = endpoints.iter().map(document).collect();
-            (json!({ "endpoints": documents }), table(endpoints))
+            (json!({ "endpoints": endpoints }), table(endpoints))
         }
         Command::Deliveries { name } => {
             let response = client.list_deliveries(ListDeliveriesRequest { name }).await;
@@ -91,7 +90,6 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
 }
 
 fn deliveries(deliveries: &[Delivery]) -> (Value, String) {
-    let mut documents = Vec::new();
     let mut table = Table::new(&[
         left("TIME"),
         left("ACTION"),
@@ -100,17 +98,6 @@ fn deliveries(deliveries: &[Delivery]) -> (Value, String) {
         left("RESULT"),
     ]);
     for it in deliveries {
-        documents.push(json!({
-            "at_unix_ms": it.at_unix_ms,
-            "action": it.action,
-            "repository": it.repository,
-            "tag": it.tag,
-            "digest": it.digest,
-            "status": it.status,
-            "error": it.error,
-            "duration_ms": it.duration_ms,
-            "attempts": it.attempts,
-        }));
         let target = match (it.tag.as_str(), it.digest.as_str()) {
             ("", "") => it.repository.clone(),
             ("", digest) => format!("{}@{digest}", it.repository),
@@ -123,18 +110,7 @@ fn deliveries(deliveries: &[Delivery]) -> (Value, String) {
         let (at, attempts) = (time(it.at_unix_ms), it.attempts.to_string());
         table.row([at, it.action.clone(), target, attempts, result]);
     }
-    (json!({ "deliveries": documents }), table.to_string())
-}
-
-fn document(endpoint: &Endpoint) -> Value {
-    json!({
-        "name": endpoint.name,
-        "is_configured": endpoint.is_configured,
-        "backlog": endpoint.backlog,
-        "oldest_age_ms": endpoint.oldest_age_ms,
-        "dropped": endpoint.dropped,
-        "last_error": endpoint.last_error,
-    })
+    (json!({ "deliveries": deliveries }), table.to_string())
 }
 
 fn table(endpoints: Vec<Endpoint>) -> String {

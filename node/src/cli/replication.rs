@@ -6,8 +6,7 @@ use roadstead_proto::rpc::replication::{
     Change, CheckReplicationRequest, Finding, ForgetReplicationRuleRequest,
     ListReplicationRulesRequest, ResumeReplicationRequest, RuleStatus, RunReplicationRequest,
 };
-use roadstead_proto::rpc::state::Comparison;
-use serde_json::{Value, json};
+use serde_json::json;
 use tonic::Streaming;
 
 use super::format::{age, count, size, time};
@@ -72,12 +71,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 .list_replication_rules(ListReplicationRulesRequest::default())
                 .await;
             let rules = response.map_err(failed)?.into_inner().rules;
-            let documents: Vec<_> = rules.iter().map(document).collect();
-            print_either(
-                options.output,
-                &json!({ "rules": documents }),
-                &table(rules),
-            )
+            print_either(options.output, &json!({ "rules": rules }), &table(rules))
         }
         Command::Run {
             rule, check: true, ..
@@ -185,14 +179,8 @@ async fn print_changes(
         .await
         .map_err(|status| node.failed(&status))?
     {
-        let Change {
-            rule,
-            action,
-            target,
-            bytes,
-            error,
-            current_digest,
-        } = change;
+        let (rule, action, target) = (&change.rule, &change.action, &change.target);
+        let (bytes, error, current_digest) = (change.bytes, &change.error, &change.current_digest);
         made += u64::from(matches!(action.as_str(), "copy" | "repair" | "delete"));
         failures += u64::from(action == "fail");
         let detail = match action.as_str() {
@@ -207,10 +195,7 @@ async fn print_changes(
         };
         match output {
             Output::Table => print(&format!("{rule}: {action} {target} {detail}"))?,
-            Output::Json => print_event(&json!({
-                "rule": rule, "action": action, "target": target, "bytes": bytes, "error": error,
-                "current_digest": current_digest,
-            }))?,
+            Output::Json => print_event(&json!(change))?,
         }
     }
     if output == Output::Table {
@@ -250,7 +235,7 @@ async fn print_findings(
             Output::Table => print(&format!("{rule}: {action} {target} ({reason})"))?,
             Output::Json => print_event(&json!({
                 "rule": rule, "action": action, "target": target, "reason": reason,
-                "summary": summary.as_ref().map(comparison),
+                "summary": summary,
             }))?,
         }
         results.extend(summary);
@@ -262,32 +247,6 @@ async fn print_findings(
     } else {
         Ok(())
     }
-}
-
-fn comparison(result: &Comparison) -> Value {
-    json!({
-        "finished_unix_ms": result.finished_unix_ms,
-        "images": result.images,
-        "differences": result.differences,
-        "unchecked": result.unchecked,
-    })
-}
-
-fn document(rule: &RuleStatus) -> Value {
-    json!({
-        "name": rule.name,
-        "is_configured": rule.is_configured,
-        "direction": rule.direction,
-        "url": rule.url,
-        "backlog": rule.backlog,
-        "lag_ms": rule.lag_ms,
-        "last_success_unix_ms": rule.last_success_unix_ms,
-        "last_error": rule.last_error,
-        "waiting": rule.waiting,
-        "awaits_resume": rule.awaits_resume,
-        "warnings": rule.warnings,
-        "comparison": rule.comparison.as_ref().map(comparison),
-    })
 }
 
 fn table(rules: Vec<RuleStatus>) -> String {

@@ -7,8 +7,8 @@ use std::io::{self, BufRead, IsTerminal, Write};
 use clap::{Args, Subcommand};
 use roadstead_proto::rpc::admin::sessions_client::SessionsClient;
 use roadstead_proto::rpc::admin::{
-    DeleteRepositoryRequest, DeletionProgress, GetIdentityRequest, ListRepositoriesRequest,
-    Repository, RepositoryPage,
+    DeleteRepositoryRequest, GetIdentityRequest, ListRepositoriesRequest, Repository,
+    RepositoryPage,
 };
 use serde_json::{Value, json};
 use tonic::Status;
@@ -139,7 +139,7 @@ async fn list(mut node: Node, output: Output, page: Page) -> Result<(), CliError
     };
     let last = page.repositories.last().filter(|_| page.has_more);
     let last = last.map(|last| last.name.as_str());
-    print_page(output, &page_json(&page), &page_table(&page), last)
+    print_page(output, &json!(page), &page_table(&page), last)
 }
 
 /// Prints a page. If more results follow, the hint on how to continue goes to standard error, so
@@ -161,23 +161,6 @@ pub(super) fn print_page(
             Ok(())
         }
     }
-}
-
-fn page_json(page: &RepositoryPage) -> Value {
-    let repositories = page.repositories.iter().map(|repository| {
-        json!({
-            "name": repository.name,
-            "manifests": repository.manifests,
-            "tags": repository.tags,
-            "blobs": repository.blobs,
-            "created_at_unix_ms": repository.created_at_unix_ms,
-            "is_deleting": repository.is_deleting,
-        })
-    });
-    json!({
-        "repositories": repositories.collect::<Vec<_>>(),
-        "has_more": page.has_more,
-    })
 }
 
 fn page_table(page: &RepositoryPage) -> String {
@@ -243,7 +226,7 @@ async fn delete(mut node: Node, output: Output, name: String, purge: bool) -> Re
                 bar.set_length(total);
                 bar.set_position(total - left);
                 if output == Output::Json {
-                    print_event(&deletion_json(&event))?;
+                    print_event(&json!(event))?;
                 }
                 if event.is_finished {
                     break Ok(());
@@ -285,15 +268,6 @@ async fn purge_trash(node: &mut Node, output: Output, name: &str) -> Result<bool
     }
 }
 
-fn deletion_json(event: &DeletionProgress) -> Value {
-    json!({
-        "manifests": event.manifests,
-        "tags": event.tags,
-        "blobs": event.blobs,
-        "is_finished": event.is_finished,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
@@ -326,7 +300,7 @@ mod tests {
             old                0          0      0  -                        being deleted
         "#]]
         .assert_eq(&page_table(&page));
-        let document = page_json(&page);
+        let document = json!(page);
         assert_eq!(document["repositories"][0]["tags"], 600);
         assert_eq!(document["repositories"][1]["is_deleting"], true);
         assert_eq!(document["has_more"], true);

@@ -11,7 +11,7 @@ use roadstead_proto::rpc::admin::{
     CreateRobotRequest, ListRobotsRequest, OverlapRobotSecretRequest, RenewRequest, Renewal, Robot,
     RobotCredential, RobotGrant, RotateRobotRequest,
 };
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::audit::or_dash;
 use super::format::time;
@@ -19,7 +19,6 @@ use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::table::{Table, left};
 use super::{prompt, write_line};
 use crate::auth::robots::parse_grant;
-use crate::manage::browse::present;
 use crate::manage::resources::expiry::overlap_warning;
 use crate::manage::resources::robots::account_name;
 
@@ -121,8 +120,12 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             print_credential(options.output, response.get_ref())
         }
         Command::List => {
-            let (documents, text) = render(&list(&node).await?);
-            print_either(options.output, &json!({ "robots": documents }), &text)
+            let robots = list(&node).await?;
+            print_either(
+                options.output,
+                &json!({ "robots": robots }),
+                &render(&robots),
+            )
         }
         Command::Show { name } => {
             let mut robots = list(&node).await?;
@@ -132,12 +135,9 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 format!("did you mean {}?", robot.name)
             });
             robots.retain(|robot| robot.name == account_name(&name));
-            let (documents, text) = render(&robots);
             let missing = format!("robot account {name} not found; {advice}");
-            let document = documents
-                .first()
-                .ok_or_else(|| CliError::not_found(missing))?;
-            print_either(options.output, document, &text)
+            let robot = robots.first().ok_or_else(|| CliError::not_found(missing))?;
+            print_either(options.output, &json!(robot), &render(&robots))
         }
         Command::Rotate {
             name,
@@ -252,8 +252,8 @@ fn print_credential(output: Output, credential: &RobotCredential) -> Result<(), 
     )
 }
 
-/// Returns a document for each robot, and a table of all.
-fn render(robots: &[Robot]) -> (Vec<Value>, String) {
+/// Returns a table of the robots, and notes on their secrets.
+fn render(robots: &[Robot]) -> String {
     let mut table = Table::new(
         &[
             "NAME",
@@ -266,7 +266,7 @@ fn render(robots: &[Robot]) -> (Vec<Value>, String) {
         ]
         .map(left),
     );
-    let (mut documents, mut notes) = (Vec::new(), String::new());
+    let mut notes = String::new();
     for robot in robots {
         if robot.previous_expires_at_unix_ms > 0 {
             let used = match robot.previous_last_used_unix_ms {
@@ -307,26 +307,6 @@ fn render(robots: &[Robot]) -> (Vec<Value>, String) {
             or_dash(&robot.created_by),
             robot.description.clone(),
         ]);
-        let grants = robot
-            .grants
-            .iter()
-            .map(|it| json!({ "repository": it.repository, "actions": it.actions }));
-        documents.push(json!({
-            "name": robot.name,
-            "description": robot.description,
-            "grants": grants.collect::<Vec<_>>(),
-            "created_at_unix_ms": robot.created_at_unix_ms,
-            "expires_at_unix_ms": robot.expires_at_unix_ms,
-            "is_expired": robot.is_expired,
-            "is_disabled": robot.is_disabled,
-            "is_imported": robot.is_imported,
-            "login": (!robot.login.is_empty()).then_some(&robot.login),
-            "previous_expires_at_unix_ms": present(robot.previous_expires_at_unix_ms),
-            "previous_last_used_unix_ms": present(robot.previous_last_used_unix_ms),
-            "last_used_unix_ms": (robot.last_used_unix_ms > 0).then_some(robot.last_used_unix_ms),
-            "created_by": (!robot.created_by.is_empty()).then_some(&robot.created_by),
-            "rotated_by": (!robot.rotated_by.is_empty()).then_some(&robot.rotated_by),
-        }));
     }
-    (documents, format!("{table}{notes}"))
+    format!("{table}{notes}")
 }

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use roadstead_cluster::unix_ms;
 use roadstead_proto::rpc::sites::sites_client::SitesClient;
 use roadstead_proto::rpc::sites::{
-    GetSiteStatusRequest, PromoteSiteRequest, Site, SiteStatus, UnpairSiteRequest,
+    GetSiteStatusRequest, PromoteSiteRequest, SiteStatus, UnpairSiteRequest,
 };
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -164,17 +164,8 @@ async fn promote(node: &Node, output: Output, force: bool) -> Result<(), CliErro
 }
 
 fn document(status: &SiteStatus) -> Value {
-    let site = |site: &Site| {
-        json!({
-            "name": site.name,
-            "role": site.role,
-            "term": site.term,
-            "images_as_of_unix_ms": site.images_as_of_unix_ms,
-            "accounts_as_of_unix_ms": site.accounts_as_of_unix_ms,
-        })
-    };
     json!({
-        "sites": Vec::from_iter(status.sites.iter().map(site)),
+        "sites": status.sites,
         "rule": status.rule,
         "heard_at_unix_ms": status.heard_at_unix_ms,
         "problems": status.problems,

@@ -162,11 +162,6 @@ async fn prefixes(node: &Node, output: Output) -> Result<(), CliError> {
     let lines = Vec::from_iter(BTreeSet::from_iter(
         stores.iter().flat_map(|it| it.prefixes.clone()),
     ));
-    let stores = Vec::from_iter(
-        stores
-            .iter()
-            .map(|it| json!({ "location": it.location, "prefixes": it.prefixes })),
-    );
     print_either(output, &json!({ "stores": stores }), &lines.join("\n"))
 }
 

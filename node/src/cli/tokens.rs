@@ -119,18 +119,7 @@ pub(super) async fn revoke(
 }
 
 pub(super) fn documents(tokens: &[PersonalToken]) -> Value {
-    let documents = tokens.iter().map(|token| {
-        json!({
-            "id": token.id,
-            "description": token.description,
-            "created_at_unix_ms": token.created_at_unix_ms,
-            "expires_at_unix_ms": token.expires_at_unix_ms,
-            "is_expired": token.is_expired,
-            "last_used_unix_ms": (token.last_used_unix_ms > 0).then_some(token.last_used_unix_ms),
-            "limits": token.limits,
-        })
-    });
-    documents.collect()
+    json!(tokens)
 }
 
 pub(super) fn table(tokens: &[PersonalToken]) -> Table {

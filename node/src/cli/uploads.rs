@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 use roadstead_proto::rpc::admin::{CancelUploadRequest, ListUploadsRequest, Upload, UploadPage};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::format::{age, size, time};
 use super::prompt::Confirmation;
@@ -63,24 +63,7 @@ async fn list(mut node: Node, output: Output, page: Page) -> Result<(), CliError
     let page = UploadPage { uploads, has_more };
     let last = page.uploads.last().filter(|_| page.has_more);
     let last = last.map(|last| last.id.as_str());
-    print_page(output, &page_json(&page), &page_table(&page), last)
-}
-
-fn page_json(page: &UploadPage) -> Value {
-    let uploads = page.uploads.iter().map(|upload| {
-        json!({
-            "id": upload.id,
-            "repository": upload.repository,
-            "offset": upload.offset,
-            "started_at_unix_ms": upload.started_at_unix_ms,
-            "idle_ms": upload.idle_ms,
-            "owner_node": upload.owner_node,
-        })
-    });
-    json!({
-        "uploads": uploads.collect::<Vec<_>>(),
-        "has_more": page.has_more,
-    })
+    print_page(output, &json!(page), &page_table(&page), last)
 }
 
 fn page_table(page: &UploadPage) -> String {
@@ -137,7 +120,7 @@ mod tests {
             2f0c1f2e  library/alpine  5.00 MiB  2026-11-22 16:30:11 UTC  1m 1s     1
         "#]]
         .assert_eq(&page_table(&page));
-        let document = page_json(&page);
+        let document = json!(page);
         assert_eq!(document["uploads"][0]["offset"], 5 << 20);
         assert_eq!(document["has_more"], false);
     }

@@ -146,23 +146,10 @@ fn finding_text(finding: &Finding) -> String {
 }
 
 fn report_json(report: &VerifyReport) -> Value {
-    json!({ "report": {
-        "blobs": report.blobs,
-        "bytes": report.bytes,
-        "objects": report.objects,
-        "missing": report.missing,
-        "wrong_size": report.wrong_size,
-        "wrong_hash": report.wrong_hash,
-        "unreadable": report.unreadable,
-        "orphans": report.orphans,
-        "marked_now": report.marked_now,
-        "marked_before": report.marked_before,
-        "incomplete": report.incomplete,
-        "sparse": report.sparse,
-        "is_archive_damaged": report.is_archive_damaged,
-        "is_intact": is_intact(report),
-        "is_clean": is_clean(report),
-    }})
+    let mut document = json!(report);
+    document["is_intact"] = is_intact(report).into();
+    document["is_clean"] = is_clean(report).into();
+    json!({ "report": document })
 }
 
 fn report_table(report: &VerifyReport, is_hashed: bool) -> String {

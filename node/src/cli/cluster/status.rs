@@ -2,7 +2,7 @@
 
 use std::io::{self, IsTerminal};
 
-use roadstead_proto::rpc::admin::{ClusterStatus, Member, SettingDifference};
+use roadstead_proto::rpc::admin::{ClusterStatus, Member};
 use roadstead_proto::rpc::peer::{ArchiveStatus, Authentication, Condition};
 use serde_json::{Value, json};
 
@@ -49,7 +49,7 @@ pub(in crate::cli) fn document(status: &ClusterStatus) -> Value {
         "members": members,
         "warnings": member_warnings(status),
         "conditions": Value::from_iter(status.conditions.iter().map(condition)),
-        "differences": status.differences.iter().map(difference).collect::<Value>(),
+        "differences": status.differences,
         "archive": archive(status).map(|archive| json!({
             "is_synchronous": archive.is_synchronous,
             "index": archive.index,
@@ -69,12 +69,6 @@ pub(in crate::cli) fn condition(condition: &Condition) -> Value {
         "cause": condition.cause,
         "remedy": condition.remedy,
     })
-}
-
-fn difference(difference: &SettingDifference) -> Value {
-    let values = difference.values.iter();
-    let values = values.map(|it| json!({ "value": it.value, "nodes": it.nodes }));
-    json!({ "setting": difference.setting, "values": values.collect::<Value>() })
 }
 
 fn archive(status: &ClusterStatus) -> Option<&ArchiveStatus> {

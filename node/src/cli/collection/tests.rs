@@ -140,12 +140,12 @@ fn run_summary_shows_what_was_collected() {
 
 #[test]
 fn json_output_has_unformatted_numbers() {
-    let status = status_json(&running_status());
+    let status = json!(running_status());
     assert_eq!(status["backlog"]["oldest_object_age_ms"], 3_700_000);
     assert_eq!(status["collected"]["bytes"], 123_456_789);
     assert!(status["alarm"].is_null());
     assert!(status["last_sweep"]["error"].is_null());
-    assert!(status_json(&CollectionStatus::default())["last_sweep"].is_null());
+    assert!(json!(CollectionStatus::default())["last_sweep"].is_null());
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Prints the status of a move.
 
 use indicatif::ProgressBar;
+use roadstead_proto::rpc::admin::MoveStatus;
 use roadstead_proto::rpc::admin::move_status::Phase;
-use roadstead_proto::rpc::admin::{MoveStatus, UnmovedBlob};
 use serde_json::{Value, json};
 
 use crate::cli::format::{age, count, size, time};
@@ -123,28 +123,7 @@ fn advice(status: &MoveStatus) -> &'static str {
 }
 
 fn document(status: &MoveStatus) -> Value {
-    let blob =
-        |it: &UnmovedBlob| json!({ "digest": it.digest, "images": it.images, "trash": it.trash });
-    json!({
-        "phase": phase(status),
-        "source": status.source,
-        "target": status.target,
-        "is_paused": status.is_paused,
-        "bytes_per_second_max": status.bytes_per_second_max,
-        "started_unix_ms": status.started_unix_ms,
-        "ended_unix_ms": status.ended_unix_ms,
-        "is_counted": status.is_counted,
-        "objects": status.objects,
-        "bytes": status.bytes,
-        "copied_objects": status.copied_objects,
-        "copied_bytes": status.copied_bytes,
-        "bytes_per_second": status.bytes_per_second,
-        "remaining_ms": status.remaining_ms,
-        "uploads": status.uploads,
-        "upload_ids": status.upload_ids,
-        "damaged": status.damaged,
-        "damaged_blobs": Vec::from_iter(status.damaged_blobs.iter().map(blob)),
-        "error": status.error,
-        "serves_from_next": status.serves_from_next,
-    })
+    let mut document = json!(status);
+    document["phase"] = phase(status).into();
+    document
 }
