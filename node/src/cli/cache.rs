@@ -2,13 +2,14 @@
 
 use clap::{Args, Subcommand};
 use roadstead_proto::rpc::admin::cache_client::CacheClient;
-use roadstead_proto::rpc::admin::{GetCacheStatusRequest, WarmCacheRequest};
+use roadstead_proto::rpc::admin::{GetCacheStatusRequest, NodeCache, WarmCacheRequest};
 use serde_json::json;
 
 use super::audit::or_dash;
 use super::format::{count, size};
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
-use super::table::{Table, left, right};
+use super::table::Table;
+use crate::manage::browse::present;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -57,42 +58,24 @@ async fn status(node: &Node, output: Output) -> Result<(), CliError> {
         .map_err(|status| node.failed(&status))?
         .into_inner()
         .nodes;
-    let mut table = Table::new(&[
-        left("NODE"),
-        left("ADDRESS"),
-        right("BLOBS"),
-        right("SIZE"),
-        right("CAPACITY"),
-        right("HITS"),
-        right("MISSES"),
-        right("ERRORS"),
-        left("STATE"),
-    ]);
-    for cache in &nodes {
-        let known = |text: String| {
-            if cache.is_enabled {
-                text
-            } else {
-                "-".to_owned()
-            }
-        };
-        let state = match cache.failure.as_str() {
-            "" if cache.is_enabled => "enabled",
+    let known = |cache: &NodeCache, text: String| match cache.is_enabled {
+        true => text,
+        false => "-".to_owned(),
+    };
+    let table = Table::of(&nodes)
+        .left("NODE", |it| it.node)
+        .left("ADDRESS", |it| or_dash(&it.address))
+        .right("BLOBS", |it| known(it, it.blobs.to_string()))
+        .right("SIZE", |it| known(it, size(it.size)))
+        .right("CAPACITY", |it| known(it, size(it.capacity)))
+        .right("HITS", |it| known(it, it.hits.to_string()))
+        .right("MISSES", |it| known(it, it.misses.to_string()))
+        .right("ERRORS", |it| known(it, it.errors.to_string()))
+        .left("STATE", |it| match it.failure.as_str() {
+            "" if it.is_enabled => "enabled",
             "" => "disabled",
             failure => failure,
-        };
-        table.row([
-            cache.node.to_string(),
-            or_dash(&cache.address),
-            known(cache.blobs.to_string()),
-            known(size(cache.size)),
-            known(size(cache.capacity)),
-            known(cache.hits.to_string()),
-            known(cache.misses.to_string()),
-            known(cache.errors.to_string()),
-            state.to_owned(),
-        ]);
-    }
+        });
     let document = json!({ "nodes": nodes });
     print_either(output, &document, &table.to_string())
 }
@@ -111,25 +94,13 @@ async fn warm(node: &Node, output: Output, request: WarmCacheRequest) -> Result<
         nodes.push(warmed);
     }
     nodes.sort_by_key(|warmed| warmed.node);
-    let mut table = Table::new(&[
-        left("NODE"),
-        left("ADDRESS"),
-        right("BLOBS"),
-        right("SIZE"),
-        right("DOWNLOADED"),
-        left("STATE"),
-    ]);
-    for warmed in &nodes {
-        let state = Some(warmed.failure.as_str()).filter(|failure| !failure.is_empty());
-        table.row([
-            warmed.node.to_string(),
-            or_dash(&warmed.address),
-            warmed.blobs.to_string(),
-            size(warmed.size),
-            size(warmed.downloaded),
-            state.unwrap_or("warm").to_owned(),
-        ]);
-    }
+    let table = Table::of(&nodes)
+        .left("NODE", |it| it.node)
+        .left("ADDRESS", |it| or_dash(&it.address))
+        .right("BLOBS", |it| it.blobs)
+        .right("SIZE", |it| size(it.size))
+        .right("DOWNLOADED", |it| size(it.downloaded))
+        .left("STATE", |it| present(it.failure.as_str()).unwrap_or("warm"));
     let digest = nodes.first().map(|warmed| &warmed.digest);
     let document = json!({ "digest": digest, "nodes": nodes });
     print_either(output, &document, &table.to_string())?;

@@ -17,7 +17,7 @@ use super::audit::or_dash;
 use super::format::{count, time};
 use super::prompt::Confirmation;
 use super::remote::{CliError, EXIT_CODES, Node, Options, print_either};
-use super::table::{Table, left, right};
+use super::table::Table;
 use crate::base::task::spawn_blocking;
 use crate::content::in_use::report;
 use crate::manage::browse::present;
@@ -215,23 +215,12 @@ pub(super) async fn warn_of_awaited(node: &Node) -> bool {
 }
 
 fn table(sources: &[Source]) -> String {
-    let mut table = Table::new(&[
-        left("SOURCE"),
-        left("IDENTITY"),
-        left("REPOSITORIES"),
-        right("DIGESTS"),
-        left("LAST REPORT"),
-        left("STATE"),
-    ]);
-    for source in sources {
-        table.row([
-            source.name.clone(),
-            or_dash(&source.identity),
-            source.repositories.join(","),
-            source.images.to_string(),
-            time(source.reported_at_unix_ms),
-            fault(source).unwrap_or("ok").to_owned(),
-        ]);
-    }
-    table.to_string()
+    Table::of(sources)
+        .left("SOURCE", |it| &it.name)
+        .left("IDENTITY", |it| or_dash(&it.identity))
+        .left("REPOSITORIES", |it| it.repositories.join(","))
+        .right("DIGESTS", |it| it.images)
+        .left("LAST REPORT", |it| time(it.reported_at_unix_ms))
+        .left("STATE", |it| fault(it).unwrap_or("ok"))
+        .to_string()
 }

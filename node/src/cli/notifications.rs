@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::format::{age, count, time};
 use super::prompt::Confirmation;
 use super::remote::{CliError, EXIT_CODES, Node, Options, print_either};
-use super::table::{Table, left, right};
+use super::table::Table;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -56,7 +56,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
         Command::Status => {
             let response = client.list_endpoints(ListEndpointsRequest {}).await;
             let endpoints = response.map_err(failed)?.into_inner().endpoints;
-            (json!({ "endpoints": endpoints }), table(endpoints))
+            (json!({ "endpoints": endpoints }), table(&endpoints))
         }
         Command::Deliveries { name } => {
             let response = client.list_deliveries(ListDeliveriesRequest { name }).await;
@@ -90,52 +90,35 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
 }
 
 fn deliveries(deliveries: &[Delivery]) -> (Value, String) {
-    let mut table = Table::new(&[
-        left("TIME"),
-        left("ACTION"),
-        left("TARGET"),
-        right("ATTEMPTS"),
-        left("RESULT"),
-    ]);
-    for it in deliveries {
-        let target = match (it.tag.as_str(), it.digest.as_str()) {
+    let table = Table::of(deliveries)
+        .left("TIME", |it| time(it.at_unix_ms))
+        .left("ACTION", |it| &it.action)
+        .left("TARGET", |it| match (it.tag.as_str(), it.digest.as_str()) {
             ("", "") => it.repository.clone(),
             ("", digest) => format!("{}@{digest}", it.repository),
             (tag, _) => format!("{}:{tag}", it.repository),
-        };
-        let result = match it.error.as_str() {
+        })
+        .right("ATTEMPTS", |it| it.attempts)
+        .left("RESULT", |it| match it.error.as_str() {
             "" => it.status.to_string(),
             error => error.to_owned(),
-        };
-        let (at, attempts) = (time(it.at_unix_ms), it.attempts.to_string());
-        table.row([at, it.action.clone(), target, attempts, result]);
-    }
+        });
     (json!({ "deliveries": deliveries }), table.to_string())
 }
 
-fn table(endpoints: Vec<Endpoint>) -> String {
-    let mut table = Table::new(&[
-        left("ENDPOINT"),
-        left("STATE"),
-        right("BACKLOG"),
-        right("OLDEST"),
-        right("DROPPED"),
-        left("LAST ERROR"),
-    ]);
-    for endpoint in endpoints {
-        let state = match (endpoint.is_configured, endpoint.last_error.is_empty()) {
-            (false, _) => "not configured",
-            (true, false) => "failing",
-            (true, true) => "ok",
-        };
-        table.row([
-            endpoint.name,
-            state.to_owned(),
-            endpoint.backlog.to_string(),
-            age(endpoint.oldest_age_ms),
-            endpoint.dropped.to_string(),
-            endpoint.last_error,
-        ]);
-    }
-    table.to_string()
+fn table(endpoints: &[Endpoint]) -> String {
+    Table::of(endpoints)
+        .left("ENDPOINT", |it| &it.name)
+        .left("STATE", |it| {
+            match (it.is_configured, it.last_error.is_empty()) {
+                (false, _) => "not configured",
+                (true, false) => "failing",
+                (true, true) => "ok",
+            }
+        })
+        .right("BACKLOG", |it| it.backlog)
+        .right("OLDEST", |it| age(it.oldest_age_ms))
+        .right("DROPPED", |it| it.dropped)
+        .left("LAST ERROR", |it| &it.last_error)
+        .to_string()
 }

@@ -14,7 +14,7 @@ use super::prompt::{self, Confirmation};
 use super::remote::{
     CliError, EXIT_CODES, Node, Options, Output, print, print_either, print_event,
 };
-use super::table::{Table, left, right};
+use super::table::Table;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -71,7 +71,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 .list_replication_rules(ListReplicationRulesRequest::default())
                 .await;
             let rules = response.map_err(failed)?.into_inner().rules;
-            print_either(options.output, &json!({ "rules": rules }), &table(rules))
+            print_either(options.output, &json!({ "rules": rules }), &table(&rules))
         }
         Command::Run {
             rule, check: true, ..
@@ -249,37 +249,22 @@ async fn print_findings(
     }
 }
 
-fn table(rules: Vec<RuleStatus>) -> String {
-    let mut table = Table::new(&[
-        left("RULE"),
-        left("DIRECTION"),
-        left("REMOTE"),
-        right("BACKLOG"),
-        right("LAG"),
-        left("RECONCILED"),
-        left("LAST ERROR"),
-    ]);
+fn table(rules: &[RuleStatus]) -> String {
+    let table = Table::of(rules)
+        .left("RULE", |it| &it.name)
+        .left("DIRECTION", |it| &it.direction)
+        .left("REMOTE", |it| match it.is_configured {
+            true => it.url.as_str(),
+            false => "not configured",
+        })
+        .right("BACKLOG", |it| it.backlog)
+        .right("LAG", |it| age(it.lag_ms))
+        .left("RECONCILED", |it| time(it.last_success_unix_ms))
+        .left("LAST ERROR", |it| match it.waiting.as_str() {
+            "" => it.last_error.as_str(),
+            waiting => waiting,
+        });
     let warnings = rules.iter().flat_map(|rule| &rule.warnings);
     let warnings = Vec::from_iter(warnings.map(|warning| format!("\nwarning: {warning}")));
-    for rule in rules {
-        let remote = if rule.is_configured {
-            rule.url
-        } else {
-            "not configured".to_owned()
-        };
-        table.row([
-            rule.name,
-            rule.direction,
-            remote,
-            rule.backlog.to_string(),
-            age(rule.lag_ms),
-            time(rule.last_success_unix_ms),
-            if rule.waiting.is_empty() {
-                rule.last_error
-            } else {
-                rule.waiting
-            },
-        ]);
-    }
     table.to_string() + &warnings.concat()
 }

@@ -17,7 +17,7 @@ use super::browse::wanted;
 use super::format::time;
 use super::progress;
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print, print_event, print_json};
-use super::table::{Table, left, right};
+use super::table::Table;
 use super::{print_error, write_line};
 use crate::admin::limits::ADMINISTRATION_PAGE;
 
@@ -164,30 +164,17 @@ pub(super) fn print_page(
 }
 
 fn page_table(page: &RepositoryPage) -> String {
-    let mut table = Table::new(&[
-        left("NAME"),
-        right("TAGS"),
-        right("MANIFESTS"),
-        right("BLOBS"),
-        left("CREATED"),
-        left("STATE"),
-    ]);
-    for repository in &page.repositories {
-        let state = if repository.is_deleting {
-            "being deleted"
-        } else {
-            ""
-        };
-        table.row([
-            repository.name.clone(),
-            repository.tags.to_string(),
-            repository.manifests.to_string(),
-            repository.blobs.to_string(),
-            time(repository.created_at_unix_ms),
-            state.to_owned(),
-        ]);
-    }
-    table.to_string()
+    Table::of(&page.repositories)
+        .left("NAME", |it| &it.name)
+        .right("TAGS", |it| it.tags)
+        .right("MANIFESTS", |it| it.manifests)
+        .right("BLOBS", |it| it.blobs)
+        .left("CREATED", |it| time(it.created_at_unix_ms))
+        .left("STATE", |it| match it.is_deleting {
+            true => "being deleted",
+            false => "",
+        })
+        .to_string()
 }
 
 async fn delete(mut node: Node, output: Output, name: String, purge: bool) -> Result<(), CliError> {

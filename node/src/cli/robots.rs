@@ -16,9 +16,10 @@ use serde_json::json;
 use super::audit::or_dash;
 use super::format::time;
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
-use super::table::{Table, left};
+use super::table::Table;
 use super::{prompt, write_line};
 use crate::auth::robots::parse_grant;
+use crate::config::ROBOT_PREFIX;
 use crate::manage::resources::expiry::overlap_warning;
 use crate::manage::resources::robots::account_name;
 
@@ -254,18 +255,17 @@ fn print_credential(output: Output, credential: &RobotCredential) -> Result<(), 
 
 /// Returns a table of the robots, and notes on their secrets.
 fn render(robots: &[Robot]) -> String {
-    let mut table = Table::new(
-        &[
-            "NAME",
-            "LOGS IN AS",
-            "GRANTS",
-            "EXPIRES",
-            "LAST USED",
-            "CREATOR",
-            "DESCRIPTION",
-        ]
-        .map(left),
-    );
+    let grant = |it: &RobotGrant| format!("{}:{}", it.repository, it.actions.join(","));
+    let table = Table::of(robots)
+        .left("NAME", |it| &it.name)
+        .left("LOGS IN AS", |it| format!("{ROBOT_PREFIX}{}", it.name))
+        .left("GRANTS", |it| {
+            Vec::from_iter(it.grants.iter().map(grant)).join(" ")
+        })
+        .left("EXPIRES", expiry_with_notes)
+        .left("LAST USED", |it| time(it.last_used_unix_ms))
+        .left("CREATOR", |it| or_dash(&it.created_by))
+        .left("DESCRIPTION", |it| &it.description);
     let mut notes = String::new();
     for robot in robots {
         if robot.previous_expires_at_unix_ms > 0 {
@@ -282,31 +282,19 @@ fn render(robots: &[Robot]) -> String {
         if !robot.login.is_empty() {
             notes += &format!("\n{} also logs in as {}.", robot.name, robot.login);
         }
-        let grants: Vec<_> = robot
-            .grants
-            .iter()
-            .map(|it| format!("{}:{}", it.repository, it.actions.join(",")))
-            .collect();
-        let note = match (robot.is_disabled, robot.is_expired) {
-            (true, _) => " (disabled)",
-            (false, true) => " (expired)",
-            (false, false) => "",
-        };
-        table.row([
-            robot.name.clone(),
-            format!("{}{}", crate::config::ROBOT_PREFIX, robot.name),
-            grants.join(" "),
-            expiry(robot.expires_at_unix_ms)
-                + note
-                + if robot.is_imported {
-                    " (imported secret)"
-                } else {
-                    ""
-                },
-            time(robot.last_used_unix_ms),
-            or_dash(&robot.created_by),
-            robot.description.clone(),
-        ]);
     }
     format!("{table}{notes}")
+}
+
+fn expiry_with_notes(robot: &Robot) -> String {
+    let note = match (robot.is_disabled, robot.is_expired) {
+        (true, _) => " (disabled)",
+        (false, true) => " (expired)",
+        (false, false) => "",
+    };
+    let origin = match robot.is_imported {
+        true => " (imported secret)",
+        false => "",
+    };
+    expiry(robot.expires_at_unix_ms) + note + origin
 }

@@ -17,7 +17,7 @@ use super::format::age;
 use super::limits::{SITE_PATIENCE, SITE_POLL_INTERVAL};
 use super::prompt::Confirmation;
 use super::remote::{Channel, CliError, EXIT_CODES, Node, Options, Output, print_either};
-use super::table::{Table, left, right};
+use super::table::Table;
 use super::{print_note, print_warning};
 
 #[derive(Debug, Args)]
@@ -181,27 +181,17 @@ fn describe(status: &SiteStatus) -> String {
         0 => otherwise.to_owned(),
         then => age(unix_ms().saturating_sub(then)),
     };
-    let mut table = Table::new(&[
-        left("SITE"),
-        left("ROLE"),
-        right("TERM"),
-        left("IMAGES AS OF"),
-        left("ACCOUNTS AS OF"),
-    ]);
-    for site in &status.sites {
-        let accounts = if site.role == "primary" {
-            "-"
-        } else {
-            "unknown"
-        };
-        table.row([
-            site.name.clone(),
-            site.role.clone(),
-            site.term.to_string(),
-            as_of(site.images_as_of_unix_ms, "copying"),
-            as_of(site.accounts_as_of_unix_ms, accounts),
-        ]);
-    }
+    let table = Table::of(&status.sites)
+        .left("SITE", |it| &it.name)
+        .left("ROLE", |it| &it.role)
+        .right("TERM", |it| it.term)
+        .left("IMAGES AS OF", |it| {
+            as_of(it.images_as_of_unix_ms, "copying")
+        })
+        .left("ACCOUNTS AS OF", |it| {
+            let otherwise = if it.role == "primary" { "-" } else { "unknown" };
+            as_of(it.accounts_as_of_unix_ms, otherwise)
+        });
     let mut text = table.to_string().trim_end().to_owned();
     for (label, lines) in [("problem", &status.problems), ("note", &status.notes)] {
         text.extend(lines.iter().map(|line| format!("\n{label}: {line}")));

@@ -41,6 +41,12 @@ impl Table {
         Self::new(&[])
     }
 
+    /// Starts a table with a row for each item.
+    pub(super) fn of<T>(items: &[T]) -> ItemTable<'_, T> {
+        let table = Self::of_fields();
+        ItemTable { items, table }
+    }
+
     /// Adds a row, with a cell for each column.
     pub(super) fn row(&mut self, cells: impl IntoIterator<Item = String>) {
         self.rows
@@ -50,6 +56,38 @@ impl Table {
     /// Adds a name and its value.
     pub(super) fn field(&mut self, name: &str, value: impl Into<String>) {
         self.row([name.to_owned(), value.into()]);
+    }
+}
+
+/// A table of items, which is built one column at a time.
+pub(super) struct ItemTable<'a, T> {
+    items: &'a [T],
+    table: Table,
+}
+
+impl<'a, T> ItemTable<'a, T> {
+    /// Adds a left-aligned column, for text.
+    pub(super) fn left<C: ToString>(self, title: &'static str, cell: impl Fn(&'a T) -> C) -> Self {
+        self.column(left(title), cell)
+    }
+
+    /// Adds a right-aligned column, for numbers.
+    pub(super) fn right<C: ToString>(self, title: &'static str, cell: impl Fn(&'a T) -> C) -> Self {
+        self.column(right(title), cell)
+    }
+
+    fn column<C: ToString>(mut self, column: Column, cell: impl Fn(&'a T) -> C) -> Self {
+        let mut cells = vec![column.0.to_owned()];
+        cells.extend(self.items.iter().map(|it| escape(&cell(it).to_string())));
+        self.table.rows.push_column(cells);
+        self.table.columns.push(column);
+        self
+    }
+}
+
+impl<T> fmt::Display for ItemTable<'_, T> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.table, formatter)
     }
 }
 
@@ -95,6 +133,20 @@ mod tests {
             a               12345  being deleted
         "#]]
         .assert_eq(&table.to_string());
+    }
+
+    #[test]
+    fn columns_of_items_equal_rows() {
+        for items in [&[][..], &[("a\tb", 3), ("", 12_345)]] {
+            let mut rows = Table::new(&[left("NAME"), right("TAGS")]);
+            for (name, tags) in items {
+                rows.row([(*name).to_owned(), u32::to_string(tags)]);
+            }
+            let columns = Table::of(items)
+                .left("NAME", |it| it.0)
+                .right("TAGS", |it| it.1);
+            assert_eq!(columns.to_string(), rows.to_string());
+        }
     }
 
     #[test]

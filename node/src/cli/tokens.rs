@@ -16,7 +16,7 @@ use super::format::time;
 use super::prompt::Confirmation;
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::robots::grant;
-use super::table::{Table, left};
+use super::table::Table;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -65,7 +65,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             let user = client.get_user(GetUserRequest { name }).await;
             let tokens = user.map_err(|it| node.failed(&it))?.into_inner().tokens;
             let document = json!({ "tokens": documents(&tokens) });
-            print_either(options.output, &document, &table(&tokens).to_string())
+            print_either(options.output, &document, &table(&tokens))
         }
         Command::Create {
             description,
@@ -122,26 +122,15 @@ pub(super) fn documents(tokens: &[PersonalToken]) -> Value {
     json!(tokens)
 }
 
-pub(super) fn table(tokens: &[PersonalToken]) -> Table {
-    let columns = [
-        "TOKEN",
-        "CREATED",
-        "EXPIRES",
-        "LAST USED",
-        "LIMITS",
-        "DESCRIPTION",
-    ];
-    let mut table = Table::new(&columns.map(left));
-    for token in tokens {
-        let note = if token.is_expired { " (expired)" } else { "" };
-        table.row([
-            token.id.clone(),
-            time(token.created_at_unix_ms),
-            time(token.expires_at_unix_ms) + note,
-            time(token.last_used_unix_ms),
-            or_dash(&token.limits.join(" ")),
-            token.description.clone(),
-        ]);
-    }
-    table
+pub(super) fn table(tokens: &[PersonalToken]) -> String {
+    Table::of(tokens)
+        .left("TOKEN", |it| &it.id)
+        .left("CREATED", |it| time(it.created_at_unix_ms))
+        .left("EXPIRES", |it| {
+            time(it.expires_at_unix_ms) + if it.is_expired { " (expired)" } else { "" }
+        })
+        .left("LAST USED", |it| time(it.last_used_unix_ms))
+        .left("LIMITS", |it| or_dash(&it.limits.join(" ")))
+        .left("DESCRIPTION", |it| &it.description)
+        .to_string()
 }

@@ -8,7 +8,7 @@ use super::format::{age, size, time};
 use super::prompt::Confirmation;
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::repositories::{Page, print_page};
-use super::table::{Table, left, right};
+use super::table::Table;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -67,25 +67,14 @@ async fn list(mut node: Node, output: Output, page: Page) -> Result<(), CliError
 }
 
 fn page_table(page: &UploadPage) -> String {
-    let mut table = Table::new(&[
-        left("ID"),
-        left("REPOSITORY"),
-        right("RECEIVED"),
-        left("STARTED"),
-        right("IDLE"),
-        right("NODE"),
-    ]);
-    for upload in &page.uploads {
-        table.row([
-            upload.id.clone(),
-            upload.repository.clone(),
-            size(upload.offset),
-            time(upload.started_at_unix_ms),
-            age(upload.idle_ms),
-            upload.owner_node.to_string(),
-        ]);
-    }
-    table.to_string()
+    Table::of(&page.uploads)
+        .left("ID", |it| &it.id)
+        .left("REPOSITORY", |it| &it.repository)
+        .right("RECEIVED", |it| size(it.offset))
+        .left("STARTED", |it| time(it.started_at_unix_ms))
+        .right("IDLE", |it| age(it.idle_ms))
+        .right("NODE", |it| it.owner_node)
+        .to_string()
 }
 
 async fn cancel(mut node: Node, output: Output, id: String) -> Result<(), CliError> {

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::format::{size, time};
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print, print_json};
-use super::table::{Table, left, right};
+use super::table::Table;
 use crate::maintenance::repository_policy::usage::used;
 
 #[derive(Debug, Args)]
@@ -89,28 +89,11 @@ fn document(usage: &UsagePage) -> Value {
 }
 
 fn tables(usage: &UsagePage) -> String {
-    let mut repositories = Table::new(&[
-        left("REPOSITORY"),
-        right("SIZE"),
-        right("TAGS"),
-        left("LAST PUSH"),
-    ]);
-    for row in &usage.repositories {
-        repositories.row([
-            row.name.clone(),
-            size(row.size),
-            row.tags.to_string(),
-            time(row.pushed_at_unix_ms),
-        ]);
-    }
-    let mut prefixes = Table::new(&[
-        left("PREFIX"),
-        right("SIZE"),
-        right("QUOTA"),
-        right("USED"),
-        right("PENDING"),
-        right("MANIFESTS"),
-    ]);
+    let repositories = Table::of(&usage.repositories)
+        .left("REPOSITORY", |it| &it.name)
+        .right("SIZE", |it| size(it.size))
+        .right("TAGS", |it| it.tags)
+        .left("LAST PUSH", |it| time(it.pushed_at_unix_ms));
     let dash = || "-".to_owned();
     let total = PrefixSize {
         prefix: "(total)".to_owned(),
@@ -118,18 +101,19 @@ fn tables(usage: &UsagePage) -> String {
         pending: usage.pending,
         ..PrefixSize::default()
     };
-    for row in usage.prefixes.iter().chain([&total]) {
-        let percent = used(row).saturating_mul(100).checked_div(row.limit());
-        prefixes.row([
-            row.prefix.clone(),
-            size(used(row)),
-            row.limit.map_or_else(dash, size),
-            percent.map_or_else(dash, |it| format!("{it}%")),
-            size(row.pending),
-            row.limit.map_or_else(dash, |_| size(row.manifest_bytes)),
-        ]);
-    }
-
+    let rows = Vec::from_iter(usage.prefixes.iter().chain([&total]));
+    let prefixes = Table::of(&rows)
+        .left("PREFIX", |it| &it.prefix)
+        .right("SIZE", |it| size(used(it)))
+        .right("QUOTA", |it| it.limit.map_or_else(dash, size))
+        .right("USED", |it| {
+            let percent = used(it).saturating_mul(100).checked_div(it.limit());
+            percent.map_or_else(dash, |it| format!("{it}%"))
+        })
+        .right("PENDING", |it| size(it.pending))
+        .right("MANIFESTS", |it| {
+            it.limit.map_or_else(dash, |_| size(it.manifest_bytes))
+        });
     let note = if usage.is_complete {
         ""
     } else {

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::base::format::{count, size, time};
 use crate::cli::limits::EXPIRED_ROWS_MAX;
-use crate::cli::table::{Table, left, right};
+use crate::cli::table::{Table, left};
 use crate::client::bundle::{Created, Imported, Inspection, Row, Signature, Status};
 
 pub(super) struct Report {
@@ -206,22 +206,14 @@ pub(super) fn imported(mut imported: Imported) -> Report {
 }
 
 pub(super) fn inspected(inspection: Inspection) -> Report {
-    let mut table = Table::new(&[
-        left("IMAGE"),
-        left("DIGEST"),
-        left("PUSHED"),
-        right("ATTACHMENTS"),
-        left("STATUS"),
-    ]);
-    for image in &inspection.images {
-        table.row([
-            image.row.name.clone(),
-            short_digest(&image.row),
-            image.push_time_unix_ms.map_or("-".to_owned(), time),
-            image.attachments.to_string(),
-            outcome(&image.row, false),
-        ]);
-    }
+    let table = Table::of(&inspection.images)
+        .left("IMAGE", |it| &it.row.name)
+        .left("DIGEST", |it| short_digest(&it.row))
+        .left("PUSHED", |it| {
+            it.push_time_unix_ms.map_or("-".to_owned(), time)
+        })
+        .right("ATTACHMENTS", |it| it.attachments)
+        .left("STATUS", |it| outcome(&it.row, false));
     let mut text = format!(
         "{table}\n{} and {} ({})",
         count(inspection.images.len() as u64, "image"),

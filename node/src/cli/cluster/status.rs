@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal};
 
 use roadstead_proto::rpc::admin::{ClusterStatus, Member};
-use roadstead_proto::rpc::peer::{ArchiveStatus, Authentication, Condition};
+use roadstead_proto::rpc::peer::{ArchiveStatus, Authentication, Condition, NodeStatus};
 use serde_json::{Value, json};
 
 use crate::base::conditions::catalog::{
@@ -13,9 +13,10 @@ use crate::base::conditions::members::has_running_majority;
 use crate::base::conditions::settings::{authentication_name, member_warnings};
 use crate::base::conditions::severity;
 use crate::base::conditions::tolerance::failure_tolerance;
+use crate::cli::audit::or_dash;
 use crate::cli::format::{age, size};
 use crate::cli::remote::{CliError, Output, print, print_either, print_event};
-use crate::cli::table::{Table, left, right};
+use crate::cli::table::Table;
 
 /// The escape sequence that clears the terminal and moves the cursor to the top left.
 const CLEAR: &str = "\x1b[2J\x1b[H";
@@ -161,24 +162,32 @@ fn render_text(status: &ClusterStatus) -> String {
         };
         facts.field(label, it.cause.clone());
     }
-    let mut table = Table::new(&[
-        right("NODE"),
-        left("ADDRESS"),
-        left("ROLE"),
-        right("TERM"),
-        right("APPLIED"),
-        right("LAG"),
-        right("DISK FREE"),
-        left("VERSION"),
-        left("UP"),
-        left("STATE"),
-    ]);
     let last = status.members.iter();
     let last = last.filter_map(|member| Some(member.status.as_ref()?.last_log_index));
     let last = last.max().unwrap_or_default();
-    for member in &status.members {
-        table.row(row(member, last, &status.conditions));
-    }
+    let reported = |member: &Member, cell: &dyn Fn(&NodeStatus) -> String| {
+        member.status.as_ref().map_or("-".to_owned(), cell)
+    };
+    let lag = |it: &NodeStatus| last.saturating_sub(it.last_applied_index).to_string();
+    let table = Table::of(&status.members)
+        .right("NODE", |it| it.node)
+        .left("ADDRESS", |it| or_dash(&it.address))
+        .left("ROLE", |it| match &it.status {
+            Some(status) => status.role.as_str(),
+            None if it.is_voter => "voter",
+            None => "learner",
+        })
+        .right("TERM", |it| reported(it, &|it| it.term.to_string()))
+        .right("APPLIED", |it| {
+            reported(it, &|it| it.last_applied_index.to_string())
+        })
+        .right("LAG", |it| reported(it, &lag))
+        .right("DISK FREE", |it| {
+            reported(it, &|it| size(it.disk_free_bytes))
+        })
+        .left("VERSION", |it| reported(it, &|it| it.version.clone()))
+        .left("UP", |it| reported(it, &|it| age(it.uptime_ms)))
+        .left("STATE", |it| state(it, &status.conditions));
     format!("{facts}\n{table}")
 }
 
@@ -217,28 +226,9 @@ fn quorum(status: &ClusterStatus) -> String {
     }
 }
 
-fn row(member: &Member, last: u64, conditions: &[Condition]) -> [String; 10] {
-    let address = if member.address.is_empty() {
-        "-".to_owned()
-    } else {
-        member.address.clone()
-    };
-    let node = member.node.to_string();
+fn state(member: &Member, conditions: &[Condition]) -> String {
     let Some(status) = &member.status else {
-        let nothing = || "-".to_owned();
-        let role = if member.is_voter { "voter" } else { "learner" };
-        return [
-            node,
-            address,
-            role.to_owned(),
-            nothing(),
-            nothing(),
-            nothing(),
-            nothing(),
-            nothing(),
-            nothing(),
-            format!("unreachable: {}", member.failure),
-        ];
+        return format!("unreachable: {}", member.failure);
     };
     let own = conditions.iter().filter(|it| it.node == member.node);
     let worst = own
@@ -261,18 +251,7 @@ fn row(member: &Member, last: u64, conditions: &[Condition]) -> [String; 10] {
         (false, false) => "catching up",
         (false, true) => "ok",
     };
-    [
-        node,
-        address,
-        status.role.clone(),
-        status.term.to_string(),
-        status.last_applied_index.to_string(),
-        last.saturating_sub(status.last_applied_index).to_string(),
-        size(status.disk_free_bytes),
-        status.version.clone(),
-        age(status.uptime_ms),
-        state.to_owned(),
-    ]
+    state.to_owned()
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::{Client, Filter, trust};
 use crate::cli::format::count;
 use crate::cli::remote::{CliError, Node, Output, print, print_either};
-use crate::cli::table::{Table, left, right};
+use crate::cli::table::Table;
 use crate::manage::browse::Overview;
 use crate::manage::browse::limits::OVERVIEW_MAX;
 
@@ -60,24 +60,16 @@ fn show(overview: &Overview, filter: Filter) -> String {
         more => format!("{more} more; raise --limit to see them"),
     };
 
-    let columns = [
-        left("FINDING"),
-        left("SEVERITY"),
-        left("FIX"),
-        right("IN USE"),
-        right("IMAGES"),
-    ];
-    let mut table = Table::new(&columns);
-    for finding in &overview.findings {
-        let fix = match finding.images_fixable {
+    let table = Table::of(&overview.findings)
+        .left("FINDING", |it| it.id.as_str())
+        .left("SEVERITY", |it| it.severity.as_str())
+        .left("FIX", |it| match it.images_fixable {
             0 => "no",
-            all if all == finding.images => "yes",
+            all if all == it.images => "yes",
             _ => "some",
-        };
-        let names = [finding.id.as_str(), finding.severity.as_str(), fix].map(str::to_owned);
-        let numbers = [finding.images_in_use, finding.images].map(|it| it.to_string());
-        table.row(names.into_iter().chain(numbers));
-    }
+        })
+        .right("IN USE", |it| it.images_in_use)
+        .right("IMAGES", |it| it.images);
     sections.push(match overview.findings.len() {
         0 if filter.selects_nothing(coverage) => filter.hint().to_owned(),
         0 if coverage.doubts().is_empty() => "no findings".to_owned(),
@@ -85,32 +77,15 @@ fn show(overview: &Overview, filter: Filter) -> String {
         listed => table.to_string() + &omitted(listed, overview.total_findings),
     });
 
-    let mut columns = vec![left("REPOSITORY")];
-    columns.extend(
-        [
-            "CRITICAL",
-            "HIGH",
-            "IMAGES",
-            "IN USE",
-            "UNSCANNED",
-            "OUTDATED",
-            "UNSUPPORTED",
-        ]
-        .map(right),
-    );
-    let mut table = Table::new(&columns);
-    for risk in &overview.repositories {
-        let (counts, all) = (&risk.counts, &risk.coverage);
-        let numbers = [counts.critical, counts.high, all.images, risk.images_in_use];
-        let numbers = numbers
-            .into_iter()
-            .chain([all.unscanned, all.outdated, all.unsupported]);
-        table.row(
-            [risk.repository.clone()]
-                .into_iter()
-                .chain(numbers.map(|it| it.to_string())),
-        );
-    }
+    let table = Table::of(&overview.repositories)
+        .left("REPOSITORY", |it| &it.repository)
+        .right("CRITICAL", |it| it.counts.critical)
+        .right("HIGH", |it| it.counts.high)
+        .right("IMAGES", |it| it.coverage.images)
+        .right("IN USE", |it| it.images_in_use)
+        .right("UNSCANNED", |it| it.coverage.unscanned)
+        .right("OUTDATED", |it| it.coverage.outdated)
+        .right("UNSUPPORTED", |it| it.coverage.unsupported);
     if let listed @ 1.. = overview.repositories.len() {
         sections.push(table.to_string() + &omitted(listed, overview.total_repositories));
     }

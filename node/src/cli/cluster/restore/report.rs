@@ -8,7 +8,7 @@ use crate::cli::cluster::backup::{RETENTION_SOURCE, facts};
 use crate::cli::format::{age, count};
 use crate::cli::limits::MISSING_SHOWN;
 use crate::cli::remote::{CliError, Output, print, print_either, print_json};
-use crate::cli::table::{Table, left, right};
+use crate::cli::table::Table;
 use crate::config::NodeConfig;
 use crate::maintenance::archive::{Position, Span, timestamp};
 use crate::server::restore::explicit::Outcome;
@@ -16,24 +16,14 @@ use crate::server::restore::is_too_old;
 use crate::server::restore::preview::{Preview, Tags};
 
 pub(super) fn points(output: Output, spans: &[Span]) -> Result<(), CliError> {
-    let mut table = Table::new(&[
-        left("FROM"),
-        left("TO"),
-        right("INCARNATION"),
-        right("FIRST INDEX"),
-        right("LAST INDEX"),
-    ]);
-    let mut documents = Vec::new();
-    for Span { first, last } in spans {
-        table.row([
-            timestamp(first.unix_ms),
-            timestamp(last.unix_ms),
-            first.incarnation.to_string(),
-            first.index.to_string(),
-            last.index.to_string(),
-        ]);
-        documents.push(json!({ "from": position(*first), "to": position(*last) }));
-    }
+    let table = Table::of(spans)
+        .left("FROM", |it| timestamp(it.first.unix_ms))
+        .left("TO", |it| timestamp(it.last.unix_ms))
+        .right("INCARNATION", |it| it.first.incarnation)
+        .right("FIRST INDEX", |it| it.first.index)
+        .right("LAST INDEX", |it| it.last.index);
+    let document = |it: &Span| json!({ "from": position(it.first), "to": position(it.last) });
+    let documents = Value::from_iter(spans.iter().map(document));
     let text = if spans.is_empty() {
         "the archive has no restore points".to_owned()
     } else {
