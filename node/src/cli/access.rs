@@ -146,8 +146,7 @@ async fn run_list(list: &List, options: &Options) -> Result<(), CliError> {
         action: action.to_owned(),
     };
     let node = Node::connect(options).await?;
-    let answer = node.resources().list_access(request).await;
-    let answer = answer.map_err(|status| node.failed(&status))?.into_inner();
+    let answer = node.reply(node.resources().list_access(request).await)?;
     let mut table = Table::new(&["WHO", "STATUS", "SOURCE"].map(left));
     for holder in &answer.holders {
         for source in &holder.sources {
@@ -211,8 +210,7 @@ impl Test {
             with_rules: file.is_none(),
         };
         let node = Node::connect(options).await?;
-        let answer = node.resources().explain_project_access(request).await;
-        Ok(answer.map_err(|status| node.failed(&status))?.into_inner())
+        node.reply(node.resources().explain_project_access(request).await)
     }
 
     /// Applies the rules of a file in place of the node's.

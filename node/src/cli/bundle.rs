@@ -249,12 +249,7 @@ impl Arguments {
             let mut client = InUseClient::new(node.channel.clone())
                 .max_decoding_message_size(IN_USE_RESPONSE_BYTES_MAX);
             let listed = client.list_images_in_use(ListImagesInUseRequest { source });
-            for image in listed
-                .await
-                .map_err(|it| node.failed(&it))?
-                .into_inner()
-                .images
-            {
+            for image in node.reply(listed.await)?.images {
                 creation.selectors.push(Selector::in_use(&image)?);
             }
         }

@@ -54,10 +54,7 @@ async fn status(node: &Node, output: Output) -> Result<(), CliError> {
     let response = client
         .get_cache_status(GetCacheStatusRequest::default())
         .await;
-    let nodes = response
-        .map_err(|status| node.failed(&status))?
-        .into_inner()
-        .nodes;
+    let nodes = node.reply(response)?.nodes;
     let known = |cache: &NodeCache, text: String| match cache.is_enabled {
         true => text,
         false => "-".to_owned(),
@@ -81,14 +78,9 @@ async fn status(node: &Node, output: Output) -> Result<(), CliError> {
 }
 
 async fn warm(node: &Node, output: Output, request: WarmCacheRequest) -> Result<(), CliError> {
-    let (mut client, failed) = (CacheClient::new(node.channel.clone()), |status| {
-        node.failed(&status)
-    });
-    let mut events = client
-        .warm_cache(request)
-        .await
-        .map_err(failed)?
-        .into_inner();
+    let mut client = CacheClient::new(node.channel.clone());
+    let failed = |status| node.failed(&status);
+    let mut events = node.reply(client.warm_cache(request).await)?;
     let mut nodes = Vec::new();
     while let Some(warmed) = events.message().await.map_err(failed)? {
         nodes.push(warmed);

@@ -16,9 +16,9 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use roadstead_cluster::conditions::node_name;
 use roadstead_proto::rpc::admin::{
-    AddNodeRequest, ClusterStatus, DrainNodeRequest, GetClusterStatusRequest, HashStateRequest,
-    PromoteNodeRequest, RaiseFeatureLevelRequest, RemoveNodeRequest, SetLogLevelRequest,
-    TakeSnapshotRequest, TransferLeadershipRequest,
+    AddNodeRequest, ClusterStatus, DrainNodeRequest, HashStateRequest, PromoteNodeRequest,
+    RaiseFeatureLevelRequest, RemoveNodeRequest, SetLogLevelRequest, TakeSnapshotRequest,
+    TransferLeadershipRequest,
 };
 use roadstead_proto::rpc::peer::InviteRequest;
 use roadstead_proto::rpc::peer::peer_client::PeerClient;
@@ -193,21 +193,21 @@ async fn run_online(options: Options, command: Online) -> Result<(), CliError> {
     let mut node = Node::connect(&options).await?;
     let output = options.output;
     if command.needs_quorum() {
-        status::require_quorum(&fetch_status(&mut node).await?)?;
+        status::require_quorum(&node.cluster_status().await?)?;
     }
     match command {
         Online::Backup { file, .. } => backup::back_up(node, output, &file).await,
         Online::ReviewRestore { accept } => review::run(&node, output, accept).await,
-        Online::Status { watch: None } => status::show(&fetch_status(&mut node).await?, output),
+        Online::Status { watch: None } => status::show(&node.cluster_status().await?, output),
         Online::Status {
             watch: Some(seconds),
         } => watch(node, output, Duration::from_secs(seconds)).await,
         Online::Add { node: address } => {
-            let response = node.client.add_node(AddNodeRequest {
+            let request = AddNodeRequest {
                 address: address.clone(),
-            });
-            let id = response.await.map_err(|error| node.failed(&error))?;
-            let id = id.into_inner().node;
+            };
+            let response = node.client.add_node(request).await;
+            let id = node.reply(response)?.node;
             let text = format!("{} joined as a voter", node_name(id, &address));
             print_either(output, &json!({ "added": id }), &text)
         }
@@ -216,12 +216,11 @@ async fn run_online(options: Options, command: Online) -> Result<(), CliError> {
                 format!("the node is joining the cluster at {join}; see its log for progress");
             let document = json!({ "joins": join });
             let mut fresh = PeerClient::new(node.channel.clone());
-            let response = fresh.invite(InviteRequest { join }).await;
-            response.map_err(|error| node.failed(&error))?;
+            node.reply(fresh.invite(InviteRequest { join }).await)?;
             print_either(output, &document, &text)
         }
         Online::Remove { node: name, yes } => {
-            let status = fetch_status(&mut node).await?;
+            let status = node.cluster_status().await?;
             let id = find(&status, &name)?;
             if let Some(member) = describe(&status, id) {
                 let question = format!("Remove {member} permanently? It can only rejoin empty.");
@@ -232,7 +231,7 @@ async fn run_online(options: Options, command: Online) -> Result<(), CliError> {
             spinner.set_message(format!("moving clients away from {}", name_of(&status, id)));
             let response = node.client.remove_node(request).await;
             spinner.finish_and_clear();
-            response.map_err(|error| node.failed(&error))?;
+            node.reply(response)?;
             let text = format!(
                 "{} removed; its address can be reused",
                 name_of(&status, id)
@@ -240,11 +239,11 @@ async fn run_online(options: Options, command: Online) -> Result<(), CliError> {
             print_either(output, &json!({ "removed": id }), &text)
         }
         Online::Promote { node: name } => {
-            let status = fetch_status(&mut node).await?;
+            let status = node.cluster_status().await?;
             let id = find(&status, &name)?;
             let request = PromoteNodeRequest { node: id };
             let response = node.client.promote_node(request).await;
-            response.map_err(|error| node.failed(&error))?;
+            node.reply(response)?;
             print_either(
                 output,
                 &json!({ "voter": id }),
@@ -259,40 +258,33 @@ async fn run_online(options: Options, command: Online) -> Result<(), CliError> {
         } => drain(node, output, &name, no_wait, yes).await,
         Online::Snapshot => {
             let response = node.client.take_snapshot(TakeSnapshotRequest {}).await;
-            let index = response.map_err(|error| node.failed(&error))?;
-            let index = index.into_inner().index;
+            let index = node.reply(response)?.index;
             let text = format!("snapshot saved at index {index}");
             print_either(output, &json!({ "index": index }), &text)
         }
         Online::RaiseFeatureLevel { level } => {
             let request = RaiseFeatureLevelRequest { level };
             let response = node.client.raise_feature_level(request).await;
-            response.map_err(|error| node.failed(&error))?;
+            node.reply(response)?;
             let text = format!("the feature level is {level}");
             print_either(output, &json!({ "feature_level": level }), &text)
         }
         Online::LogLevel { filter } => {
             let text = format!("log filter set to {filter} until the node restarts");
             let document = json!({ "filter": filter });
-            let response = node.client.set_log_level(SetLogLevelRequest { filter });
-            response.await.map_err(|error| node.failed(&error))?;
+            let request = SetLogLevelRequest { filter };
+            let response = node.client.set_log_level(request).await;
+            node.reply(response)?;
             print_either(output, &document, &text)
         }
         Online::Hash => {
             let response = node.client.hash_state(HashStateRequest {}).await;
-            let found = response.map_err(|error| node.failed(&error))?.into_inner();
+            let found = node.reply(response)?;
             let text = format!("{} at index {}", found.hash, found.index);
             let document = json!({ "index": found.index, "hash": found.hash });
             print_either(output, &document, &text)
         }
     }
-}
-
-async fn fetch_status(node: &mut Node) -> Result<ClusterStatus, CliError> {
-    let request = GetClusterStatusRequest {};
-    let response = node.client.get_cluster_status(request).await;
-    let status = response.map_err(|error| node.failed(&error))?;
-    Ok(status.into_inner())
 }
 
 /// Resolves a member's ID or address to its ID.
@@ -324,24 +316,23 @@ fn confirm(yes: bool, question: &str) -> Result<(), CliError> {
     prompt::require(yes || !prompt::is_interactive(), question)
 }
 
-async fn watch(mut node: Node, output: Output, every: Duration) -> Result<(), CliError> {
+async fn watch(node: Node, output: Output, every: Duration) -> Result<(), CliError> {
     loop {
-        let status = fetch_status(&mut node).await?;
+        let status = node.cluster_status().await?;
         status::show_again(&status, output)?;
         sleep(every).await;
     }
 }
 
 async fn transfer(mut node: Node, output: Output, name: Option<String>) -> Result<(), CliError> {
-    let status = fetch_status(&mut node).await?;
+    let status = node.cluster_status().await?;
     let id = match name {
         Some(name) => find(&status, &name)?,
         None => 0,
     };
     let request = TransferLeadershipRequest { node: id };
     let response = node.client.transfer_leadership(request).await;
-    let leader = response.map_err(|error| node.failed(&error))?;
-    let leader = leader.into_inner().leader;
+    let leader = node.reply(response)?.leader;
     let text = format!("{} is the leader", name_of(&status, leader));
     print_either(output, &json!({ "leader": leader }), &text)
 }
@@ -366,7 +357,7 @@ async fn drain(
     let (is_connected_node, mut failed_polls) = (status.answered_by == id, 0);
     let request = DrainNodeRequest { node: id };
     let response = node.client.drain_node(request).await;
-    response.map_err(|error| node.failed(&error))?;
+    node.reply(response)?;
     if no_wait {
         let text = format!("{} is draining and will then stop", name_of(&status, id));
         return print_either(output, &json!({ "draining": id }), &text);
@@ -375,7 +366,7 @@ async fn drain(
     spinner.set_message(format!("draining {}", name_of(&status, id)));
     let deadline = Instant::now() + DRAIN_TIMEOUT;
     let ended = loop {
-        match fetch_status(&mut node).await {
+        match node.cluster_status().await {
             // The CLI is connected to the draining node, so a failed call means that it has
             // stopped.
             Err(_) if is_connected_node => break Ok(()),

@@ -5,7 +5,7 @@ pub(super) mod run;
 use clap::{Args, Subcommand};
 use roadstead_proto::rpc::admin::{
     Backlog, Collected, CollectionProgress, CollectionStatus, ExplainDigestRequest, Explanation,
-    GetCollectionStatusRequest, Kept, PauseCollectionRequest, ResumeCollectionRequest, Sweep,
+    Kept, PauseCollectionRequest, ResumeCollectionRequest, Sweep,
 };
 use serde_json::{Value, json};
 
@@ -57,12 +57,8 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     }
 }
 
-async fn show_status(mut node: Node, output: Output) -> Result<(), CliError> {
-    let response = node
-        .client
-        .get_collection_status(GetCollectionStatusRequest {});
-    let status = response.await.map_err(|error| node.failed(&error))?;
-    let mut status = status.into_inner();
+async fn show_status(node: Node, output: Output) -> Result<(), CliError> {
+    let mut status = node.collection_status().await?;
     leave_out_attachments(&node, &mut status).await;
     super::in_use::warn_of_awaited(&node).await;
     let (mut document, mut shown) = (json!(status), &status);
@@ -273,30 +269,22 @@ fn run_table(last: &CollectionProgress, is_dry: bool) -> String {
 
 async fn set_paused(mut node: Node, output: Output, is_paused: bool) -> Result<(), CliError> {
     let client = &mut node.client;
-    let response = if is_paused {
-        client
-            .pause_collection(PauseCollectionRequest {})
-            .await
-            .map(drop)
-    } else {
-        client
-            .resume_collection(ResumeCollectionRequest {})
-            .await
-            .map(drop)
-    };
-    response.map_err(|error| node.failed(&error))?;
     let text = if is_paused {
+        let response = client.pause_collection(PauseCollectionRequest {}).await;
+        node.reply(response)?;
         "garbage collection paused until `roadstead gc resume`, even across restarts"
     } else {
+        let response = client.resume_collection(ResumeCollectionRequest {}).await;
+        node.reply(response)?;
         "garbage collection resumed"
     };
     print_either(output, &json!({ "is_paused": is_paused }), text)
 }
 
 async fn explain(mut node: Node, output: Output, digest: String) -> Result<(), CliError> {
-    let response = node.client.explain_digest(ExplainDigestRequest { digest });
-    let explanation = response.await.map_err(|error| node.failed(&error))?;
-    let explanation = explanation.into_inner();
+    let request = ExplainDigestRequest { digest };
+    let response = node.client.explain_digest(request).await;
+    let explanation = node.reply(response)?;
     let text = explanation_text(&explanation);
     print_either(output, &json!(explanation), &text)
 }

@@ -22,8 +22,7 @@ pub(super) async fn list(
         project: project.to_owned(),
     };
     let mut client = PoliciesClient::new(node.channel.clone());
-    let response = client.list_denied_images(request).await;
-    let mut stream = response.map_err(|it| node.failed(&it))?.into_inner();
+    let mut stream = node.reply(client.list_denied_images(request).await)?;
     let mut images = Vec::new();
     while let Some(image) = stream.message().await.map_err(|it| node.failed(&it))? {
         images.push(image);

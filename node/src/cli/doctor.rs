@@ -9,9 +9,7 @@ use std::path::PathBuf;
 use clap::Args;
 use roadstead_cluster::{milliseconds, unix_ms};
 use roadstead_proto::rpc::admin::diagnostics_client::DiagnosticsClient;
-use roadstead_proto::rpc::admin::{
-    ClusterStatus, GetClusterStatusRequest, GetDiagnosticsRequest, GetDiagnosticsResponse,
-};
+use roadstead_proto::rpc::admin::{ClusterStatus, GetDiagnosticsRequest, GetDiagnosticsResponse};
 use roadstead_proto::rpc::peer::{Condition, NodeHealth};
 use serde_json::{Value, json};
 
@@ -169,11 +167,10 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     Ok(())
 }
 
-async fn gather(mut node: Node, with_metrics: bool) -> Result<Facts, CliError> {
+async fn gather(node: Node, with_metrics: bool) -> Result<Facts, CliError> {
     let before = unix_ms();
-    let cluster = node.client.get_cluster_status(GetClusterStatusRequest {});
-    let cluster = cluster.await.map_err(|error| node.failed(&error))?;
-    let (cluster, asked_unix_ms) = (cluster.into_inner(), before..=unix_ms());
+    let cluster = node.cluster_status().await?;
+    let asked_unix_ms = before..=unix_ms();
     let request = GetDiagnosticsRequest { with_metrics };
     let mut client = DiagnosticsClient::new(node.channel.clone());
     Ok(Facts {

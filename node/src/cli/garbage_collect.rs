@@ -16,10 +16,7 @@ use clap::{Arg, ArgAction, Args};
 use roadstead_cluster::conditions::Board;
 use roadstead_cluster::milliseconds;
 use roadstead_proto::rpc::admin::migration_client::MigrationClient;
-use roadstead_proto::rpc::admin::{
-    ClusterStatus, CollectionStatus, FreeSpaceRequest, GetClusterStatusRequest,
-    GetCollectionStatusRequest, GetImportStatusRequest,
-};
+use roadstead_proto::rpc::admin::{ClusterStatus, FreeSpaceRequest, GetImportStatusRequest};
 use rustix::process::{Signal, geteuid, getpid, kill_process};
 
 use super::collection::run::{consequences, force};
@@ -100,13 +97,13 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         ));
     };
     let verifies_at_start = config.archive.is_only_copy && !request.dry_run;
-    let collect = async |mut node: Node| {
+    let collect = async |node: Node| {
         if verifies_at_start {
-            wait_for_verification(&mut node).await?;
+            wait_for_verification(&node).await?;
         }
         let mut request = request;
         if !has_explicit_age {
-            let retention_ms = collection_status(&mut node).await?.backup_retention_ms;
+            let retention_ms = node.collection_status().await?.backup_retention_ms;
             request.older_than_ms = request.older_than_ms.max(retention_ms);
         }
         inform(&consequences(request))?;
@@ -138,20 +135,12 @@ async fn awaits_finalizing(node: &Node) -> bool {
     status.is_ok_and(|status| status.get_ref().phase != "none" && !status.get_ref().is_finalized)
 }
 
-async fn collection_status(node: &mut Node) -> Result<CollectionStatus, CliError> {
-    let status = node
-        .client
-        .get_collection_status(GetCollectionStatusRequest {})
-        .await;
-    Ok(status.map_err(|error| node.failed(&error))?.into_inner())
-}
-
 /// Waits until the store is verified. A node without a data directory verifies it after each start,
 /// and cannot collect before that.
-async fn wait_for_verification(node: &mut Node) -> Result<(), CliError> {
+async fn wait_for_verification(node: &Node) -> Result<(), CliError> {
     let started = Instant::now();
     while started.elapsed() < VERIFICATION_WAIT {
-        if collection_status(node).await?.alarm != CollectionError::Unverified.to_string() {
+        if node.collection_status().await?.alarm != CollectionError::Unverified.to_string() {
             break;
         }
         tokio::time::sleep(STARTUP_POLL).await;
@@ -185,12 +174,8 @@ type Connected = Result<(Node, ClusterStatus), CliError>;
 /// Connects to a node of the cluster. The default admin address may belong to another registry.
 async fn connect(address: Address, group: Option<&Group>, cluster_id: &str) -> Connected {
     let tls = group.and_then(|group| group.tls.as_ref());
-    let mut node = Node::connect(&Options::of(address.clone(), tls)).await?;
-    let status = node
-        .client
-        .get_cluster_status(GetClusterStatusRequest {})
-        .await;
-    let status = status.map_err(|error| node.failed(&error))?.into_inner();
+    let node = Node::connect(&Options::of(address.clone(), tls)).await?;
+    let status = node.cluster_status().await?;
     if status.cluster_id != cluster_id {
         return Err(CliError::general(format!(
             "the node at {address} belongs to another registry"

@@ -108,10 +108,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         Some(Command::Status) => {
             let (mut client, node) = connect().await?;
             let status = client.get_import_status(GetImportStatusRequest {}).await;
-            let phase = status
-                .map_err(|error| node.failed(&error))?
-                .into_inner()
-                .phase;
+            let phase = node.reply(status)?.phase;
             let text = match phase.as_str() {
                 "none" => "nothing was imported",
                 "images" => "unfinished: importing manifests and tags",
@@ -133,7 +130,7 @@ async fn follow(
     output: Output,
     events: Result<Response<Streaming<ImportEvent>>, Status>,
 ) -> Result<ImportReport, CliError> {
-    let mut events = events.map_err(|error| node.failed(&error))?.into_inner();
+    let mut events = node.reply(events)?;
     let bar = progress::bar(output, 1).with_finish(ProgressFinish::AndClear);
     while let Some(event) = events
         .message()

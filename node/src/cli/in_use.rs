@@ -70,9 +70,7 @@ enum Command {
 
 pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
     let node = Node::connect(&options).await?;
-    let (mut client, failed) = (InUseClient::new(node.channel.clone()), |status| {
-        node.failed(&status)
-    });
+    let mut client = InUseClient::new(node.channel.clone());
     let (document, text) = match command {
         Command::Bind {
             name,
@@ -80,12 +78,8 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             scope,
             silent_after,
         } => {
-            let sources = client
-                .list_sources(ListSourcesRequest {})
-                .await
-                .map_err(failed)?
-                .into_inner()
-                .sources;
+            let response = client.list_sources(ListSourcesRequest {}).await;
+            let sources = node.reply(response)?.sources;
             let former = sources
                 .into_iter()
                 .find(|it| it.name == name)
@@ -96,11 +90,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 repositories: present(scope.patterns()).unwrap_or(former.repositories),
                 silent_after_ms: silent_after.map_or(former.silent_after_ms, milliseconds),
             };
-            let source = client
-                .bind_source(request)
-                .await
-                .map_err(failed)?
-                .into_inner();
+            let source = node.reply(client.bind_source(request).await)?;
             (json!(source), table(&[source]))
         }
         Command::Report {
@@ -116,11 +106,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 ..parsed.map_err(|error| CliError::general(error.to_string()))??
             };
             let unread = request.unread.clone();
-            let response = client
-                .report_in_use(request)
-                .await
-                .map_err(failed)?
-                .into_inner();
+            let response = node.reply(client.report_in_use(request).await)?;
             let mut document = json!(response);
             document["unread"] = json!(unread);
             let (added, removed, unresolved) =
@@ -149,21 +135,15 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             (document, text)
         }
         Command::List => {
-            let sources = client
-                .list_sources(ListSourcesRequest {})
-                .await
-                .map_err(failed)?
-                .into_inner()
-                .sources;
+            let response = client.list_sources(ListSourcesRequest {}).await;
+            let sources = node.reply(response)?.sources;
             (json!({ "sources": sources }), table(&sources))
         }
         Command::Delete { name, confirmation } => {
             let question = format!("Delete the source {name}, and stop protecting its images?");
             confirmation.ask(&question).await?;
-            client
-                .forget_source(ForgetSourceRequest { name: name.clone() })
-                .await
-                .map_err(failed)?;
+            let request = ForgetSourceRequest { name: name.clone() };
+            node.reply(client.forget_source(request).await)?;
             (
                 json!({ "name": name }),
                 format!("removed the source {name}"),

@@ -10,9 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand};
 use console::Term;
 use roadstead_proto::rpc::admin::sessions_client::SessionsClient;
-use roadstead_proto::rpc::admin::{
-    CallerIdentity, GetIdentityRequest, SignInRequest, SignInResponse, SignOutRequest,
-};
+use roadstead_proto::rpc::admin::{CallerIdentity, SignInRequest, SignInResponse, SignOutRequest};
 use serde_json::json;
 
 use super::contexts::Contexts;
@@ -321,12 +319,7 @@ fn list(options: &Options) -> Result<(), CliError> {
 
 pub(super) async fn show(options: &Options) -> Result<(), CliError> {
     let target = options.target()?;
-    let node = Node::open(&target).await?;
-    let mut client = SessionsClient::new(node.channel.clone());
-    let identity = client.get_identity(GetIdentityRequest {}).await;
-    let identity = identity
-        .map_err(|status| node.failed(&status))?
-        .into_inner();
+    let identity = Node::open(&target).await?.identity().await?;
     let document = json!({
         "url": target.url(),
         "user": identity.user,

@@ -51,20 +51,19 @@ enum Command {
 pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
     let node = Node::connect(&options).await?;
     let mut client = EventsClient::new(node.channel.clone());
-    let failed = |status| node.failed(&status);
     let (document, text) = match command {
         Command::Status => {
             let response = client.list_endpoints(ListEndpointsRequest {}).await;
-            let endpoints = response.map_err(failed)?.into_inner().endpoints;
+            let endpoints = node.reply(response)?.endpoints;
             (json!({ "endpoints": endpoints }), table(&endpoints))
         }
         Command::Deliveries { name } => {
             let response = client.list_deliveries(ListDeliveriesRequest { name }).await;
-            deliveries(&response.map_err(failed)?.into_inner().deliveries)
+            deliveries(&node.reply(response)?.deliveries)
         }
         Command::Test { name } => {
             let response = client.test_endpoint(TestEndpointRequest { name }).await;
-            let status = response.map_err(failed)?.into_inner().http_status;
+            let status = node.reply(response)?.http_status;
             (
                 json!({ "http_status": status }),
                 format!("test event accepted with status {status}"),
@@ -79,7 +78,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             let question = format!("Discard {events} undelivered event of {name}?");
             confirmation.ask(&question).await?;
             let response = client.skip_events(SkipEventsRequest { name, all }).await;
-            let skipped = response.map_err(failed)?.into_inner().skipped;
+            let skipped = node.reply(response)?.skipped;
             (
                 json!({ "skipped": skipped }),
                 format!("skipped {}", count(skipped, "event")),

@@ -186,7 +186,7 @@ async fn show(options: &Options) -> Result<(), CliError> {
     let stored = PoliciesClient::new(node.channel.clone())
         .get_policy(GetPolicyRequest {})
         .await;
-    let stored = stored.map_err(|status| node.failed(&status))?.into_inner();
+    let stored = node.reply(stored)?;
     let policy = stored.policy.unwrap_or_default();
     let document = json!({
         "revision": stored.revision,

@@ -6,8 +6,6 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use roadstead_proto::rpc::admin::GetIdentityRequest;
-use roadstead_proto::rpc::admin::sessions_client::SessionsClient;
 use url::{Host, Url};
 
 use super::limits::SECRET_BYTES_MAX;
@@ -135,11 +133,8 @@ fn parse_url(text: &str) -> Result<Url, String> {
 }
 
 async fn discover(target: &Target) -> Result<Url, CliError> {
-    let node = Node::open(target).await?;
-    let mut client = SessionsClient::new(node.channel.clone());
-    let identity = client.get_identity(GetIdentityRequest {}).await;
-    let identity = identity.map_err(|status| node.failed(&status))?;
-    reachable(&identity.get_ref().registry_url, &target.url()).ok_or_else(|| {
+    let identity = Node::open(target).await?.identity().await?;
+    reachable(&identity.registry_url, &target.url()).ok_or_else(|| {
         CliError::usage("the node did not report the URL of its registry API; pass --registry")
     })
 }

@@ -64,13 +64,12 @@ enum Command {
 pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
     let node = Node::connect(&options).await?;
     let mut client = ReplicationClient::new(node.channel.clone());
-    let failed = |status| node.failed(&status);
     match command {
         Command::Status => {
             let response = client
                 .list_replication_rules(ListReplicationRulesRequest::default())
                 .await;
-            let rules = response.map_err(failed)?.into_inner().rules;
+            let rules = node.reply(response)?.rules;
             print_either(options.output, &json!({ "rules": rules }), &table(&rules))
         }
         Command::Run {
@@ -80,39 +79,28 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             let findings = client
                 .check_replication(CheckReplicationRequest { rule })
                 .await;
-            print_findings(
-                &node,
-                findings.map_err(failed)?.into_inner(),
-                options.output,
-            )
-            .await
+            print_findings(&node, node.reply(findings)?, options.output).await
         }
         Command::Run { rule, dry_run, .. } => {
             let request = RunReplicationRequest {
                 rule: rule.unwrap_or_default(),
                 dry_run,
             };
-            let changes = client
-                .run_replication(request)
-                .await
-                .map_err(failed)?
-                .into_inner();
+            let changes = node.reply(client.run_replication(request).await)?;
             print_changes(&node, changes, options.output, dry_run).await
         }
         Command::Resume { rule, dry_run, yes } => {
             let request = ResumeReplicationRequest {
                 rule: rule.unwrap_or_default(),
             };
-            let changes = client.explain_replication_resume(request.clone()).await;
-            let changes = changes.map_err(failed)?.into_inner();
+            let changes = node.reply(client.explain_replication_resume(request.clone()).await)?;
             let previewed = print_changes(&node, changes, options.output, true).await;
             if dry_run {
                 return previewed;
             } else if !yes {
                 confirm_resume(previewed.is_ok())?;
             }
-            let response = client.resume_replication(request).await;
-            let resumed = response.map_err(failed)?.into_inner().rules;
+            let resumed = node.reply(client.resume_replication(request).await)?.rules;
             print_resumed(&node, options.output, &resumed).await
         }
         Command::Forget { rule, confirmation } => {
@@ -120,10 +108,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 .ask(&format!("Discard the backlog of {rule}?"))
                 .await?;
             let request = ForgetReplicationRuleRequest { rule: rule.clone() };
-            client
-                .forget_replication_rule(request)
-                .await
-                .map_err(failed)?;
+            node.reply(client.forget_replication_rule(request).await)?;
             print_either(
                 options.output,
                 &json!({ "rule": rule }),

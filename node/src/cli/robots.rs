@@ -103,7 +103,6 @@ pub(super) fn lifetime_ms(text: &str) -> Result<u64, &'static str> {
 pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
     let node = Node::connect(&options).await?;
     let mut client = RobotsClient::new(node.channel.clone());
-    let failed = |status| node.failed(&status);
     match command {
         Command::Create {
             name,
@@ -117,8 +116,8 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 grants,
                 lifetime_ms: expires,
             };
-            let response = client.create_robot(request).await.map_err(failed)?;
-            print_credential(options.output, response.get_ref())
+            let response = node.reply(client.create_robot(request).await)?;
+            print_credential(options.output, &response)
         }
         Command::List => {
             let robots = list(&node).await?;
@@ -162,7 +161,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                         .await
                 }
             };
-            print_credential(options.output, response.map_err(failed)?.get_ref())
+            print_credential(options.output, &node.reply(response)?)
         }
         Command::Renew { name, expires } => {
             print_renewal(options.output, renew(&node, name, expires).await?)
@@ -176,8 +175,7 @@ pub(super) async fn renew(
     lifetime_ms: Option<u64>,
 ) -> Result<Renewal, CliError> {
     let mut client = CredentialsClient::new(node.channel.clone());
-    let renewed = client.renew_robot(RenewRequest { name, lifetime_ms }).await;
-    Ok(renewed.map_err(|it| node.failed(&it))?.into_inner())
+    node.reply(client.renew_robot(RenewRequest { name, lifetime_ms }).await)
 }
 
 /// Warns before a rotation ends the overlap of an earlier one, and asks on a terminal.
@@ -203,7 +201,7 @@ pub(super) async fn list(node: &Node) -> Result<Vec<Robot>, CliError> {
         let page = client
             .list_robots(ListRobotsRequest { last, limit: 0 })
             .await;
-        let page = page.map_err(|status| node.failed(&status))?.into_inner();
+        let page = node.reply(page)?;
         robots.extend(page.robots);
         if !page.has_more {
             return Ok(robots);

@@ -68,8 +68,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
         Command::Promote { force } => promote(&node, output, force).await,
         Command::Unpair { confirmation } => {
             confirmation.ask("End the pair?").await?;
-            let ended = client(&node).unpair_site(UnpairSiteRequest {}).await;
-            let ended = ended.map_err(|status| node.failed(&status))?.into_inner();
+            let ended = node.reply(client(&node).unpair_site(UnpairSiteRequest {}).await)?;
             let other = &ended.other_name;
             if !ended.error.is_empty() {
                 let error = &ended.error;
@@ -95,8 +94,7 @@ fn client(node: &Node) -> SitesClient<Channel> {
 }
 
 async fn status(node: &Node) -> Result<SiteStatus, CliError> {
-    let status = client(node).get_site_status(GetSiteStatusRequest {}).await;
-    Ok(status.map_err(|status| node.failed(&status))?.into_inner())
+    node.reply(client(node).get_site_status(GetSiteStatusRequest {}).await)
 }
 
 /// Returns whether a node's site is paired. A node of an earlier release is not.

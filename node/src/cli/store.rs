@@ -131,7 +131,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
         }
         Move::Finish(ending) => return session.finish(&ending).await,
     };
-    let status = session.unwrap(response)?;
+    let status = session.node.reply(response)?;
     if !status.stranded_datadir.is_empty() {
         print_error(&format!(
             "warning: the data directory {} is on the same disk as the old store, and does not move. While that disk is full, pushes still fail; see docs/guides/storage/moving.md#relocate-the-data-directory",
@@ -149,10 +149,7 @@ async fn prefixes(node: &Node, output: Output) -> Result<(), CliError> {
     let response = RecoveryClient::new(node.channel.clone())
         .list_backup_prefixes(ListBackupPrefixesRequest {})
         .await;
-    let stores = response
-        .map_err(|status| node.failed(&status))?
-        .into_inner()
-        .stores;
+    let stores = node.reply(response)?.stores;
     if let [old, new] = &stores[..] {
         print_error(&format!(
             "warning: a move is in progress; back up both {} and {}",
@@ -168,11 +165,6 @@ async fn prefixes(node: &Node, output: Output) -> Result<(), CliError> {
 impl Session {
     async fn status(&mut self) -> Result<Response<MoveStatus>, Status> {
         self.client.get_move_status(GetMoveStatusRequest {}).await
-    }
-
-    fn unwrap<T>(&self, response: Result<Response<T>, Status>) -> Result<T, CliError> {
-        let response = response.map_err(|status| self.node.failed(&status));
-        response.map(Response::into_inner)
     }
 
     /// Follows the move across leader changes, until it needs the operator.
@@ -221,7 +213,7 @@ impl Session {
 
     async fn finish(&mut self, ending: &Ending) -> Result<(), CliError> {
         let response = self.status().await;
-        let mut status = self.unwrap(response)?;
+        let mut status = self.node.reply(response)?;
         // In the other phases, the node refuses or has nothing left to decide.
         let may_switch = match status.phase() {
             Phase::Copied => true,
@@ -243,7 +235,7 @@ impl Session {
             allow_missing: ending.allow_missing,
         };
         let response = self.client.finish_move(request).await;
-        let mut events = self.unwrap(response)?;
+        let mut events = self.node.reply(response)?;
         let spinner = progress::spinner(self.output);
         let ended = loop {
             match events.message().await {

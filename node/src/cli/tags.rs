@@ -145,10 +145,7 @@ async fn restore(
     let response = EventsClient::new(node.channel.clone())
         .restore_tag(request)
         .await;
-    let digest = response
-        .map_err(|status| node.failed(&status))?
-        .into_inner()
-        .digest;
+    let digest = node.reply(response)?.digest;
     let document = json!({ "repository": repository, "tag": tag, "digest": digest });
     print_either(
         output,

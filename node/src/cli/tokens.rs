@@ -63,7 +63,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
         Command::List => {
             let mut client = UsersClient::new(node.channel.clone());
             let user = client.get_user(GetUserRequest { name }).await;
-            let tokens = user.map_err(|it| node.failed(&it))?.into_inner().tokens;
+            let tokens = node.reply(user)?.tokens;
             let document = json!({ "tokens": documents(&tokens) });
             print_either(options.output, &document, &table(&tokens))
         }
@@ -78,8 +78,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 limits: grants,
             };
             let mut client = CredentialsClient::new(node.channel.clone());
-            let created = client.create_token(request).await;
-            let secret = created.map_err(|it| node.failed(&it))?.into_inner().secret;
+            let secret = node.reply(client.create_token(request).await)?.secret;
             let mut fields = Table::of_fields();
             fields.field("username", "token");
             fields.field("secret", &secret);
@@ -113,8 +112,7 @@ pub(super) async fn revoke(
         only_this_name: true,
     };
     let mut client = UsersClient::new(node.channel.clone());
-    let revoked = client.revoke_user_credentials(request).await;
-    revoked.map_err(|status| node.failed(&status))?;
+    node.reply(client.revoke_user_credentials(request).await)?;
     print_either(output, &document, &text)
 }
 

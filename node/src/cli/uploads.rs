@@ -80,7 +80,7 @@ fn page_table(page: &UploadPage) -> String {
 async fn cancel(mut node: Node, output: Output, id: String) -> Result<(), CliError> {
     let request = CancelUploadRequest { id: id.clone() };
     let response = node.client.cancel_upload(request).await;
-    response.map_err(|error| node.failed(&error))?;
+    node.reply(response)?;
     let document = json!({ "id": id, "is_cancelled": true });
     print_either(output, &document, &format!("cancelled upload {id}"))
 }

@@ -39,8 +39,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
             prefix: prefix.clone(),
             last: all.next,
         };
-        let page = client.list_usage(request).await;
-        let page = page.map_err(|status| node.failed(&status))?.into_inner();
+        let page = node.reply(client.list_usage(request).await)?;
         all.prefixes.extend(page.prefixes);
         all.repositories.extend(page.repositories);
         all.is_complete &= page.is_complete;

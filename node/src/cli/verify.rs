@@ -44,7 +44,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         discard_unknown: arguments.discard_unknown,
     };
     let response = node.client.verify(request).await;
-    let mut events = response.map_err(|error| node.failed(&error))?.into_inner();
+    let mut events = node.reply(response)?;
     let spinner = progress::spinner(output);
     let mut report = None;
     let ended = loop {

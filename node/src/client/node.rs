@@ -7,10 +7,13 @@ use std::os::unix::ffi::OsStrExt;
 
 use roadstead_proto::rpc::admin::administration_client::AdministrationClient;
 use roadstead_proto::rpc::admin::sessions_client::SessionsClient;
-use roadstead_proto::rpc::admin::{CallerIdentity, GetIdentityRequest};
+use roadstead_proto::rpc::admin::{
+    CallerIdentity, ClusterStatus, CollectionStatus, GetClusterStatusRequest,
+    GetCollectionStatusRequest, GetIdentityRequest,
+};
 use roadstead_proto::rpc::resources::resources_client::ResourcesClient;
 use roadstead_proto::rpc::resources::{Entry, Kind, ListResourcesRequest};
-use tonic::{Code, Status, TimeoutExpired};
+use tonic::{Code, Response, Status, TimeoutExpired};
 
 use super::connection::{Channel, Target, endpoint};
 use super::error::CliError;
@@ -145,6 +148,11 @@ impl Node {
         CliError { message, code }
     }
 
+    /// Returns the message of a call's response, or its failure.
+    pub(crate) fn reply<T>(&self, response: Result<Response<T>, Status>) -> Result<T, CliError> {
+        Ok(response.map_err(|it| self.failed(&it))?.into_inner())
+    }
+
     /// Like [`Self::failed`], for a call about documents.
     pub(crate) fn rejected(&self, status: &Status) -> CliError {
         match status.code() {
@@ -157,8 +165,17 @@ impl Node {
     /// Returns the user and the role with which the node sees this client.
     pub(crate) async fn identity(&self) -> Result<CallerIdentity, CliError> {
         let mut client = SessionsClient::new(self.channel.clone());
-        let identity = client.get_identity(GetIdentityRequest {}).await;
-        Ok(identity.map_err(|it| self.failed(&it))?.into_inner())
+        self.reply(client.get_identity(GetIdentityRequest {}).await)
+    }
+
+    pub(crate) async fn cluster_status(&self) -> Result<ClusterStatus, CliError> {
+        let mut client = self.client.clone();
+        self.reply(client.get_cluster_status(GetClusterStatusRequest {}).await)
+    }
+
+    pub(crate) async fn collection_status(&self) -> Result<CollectionStatus, CliError> {
+        let (mut client, request) = (self.client.clone(), GetCollectionStatusRequest {});
+        self.reply(client.get_collection_status(request).await)
     }
 
     pub(crate) fn resources(&self) -> ResourcesClient<Channel> {

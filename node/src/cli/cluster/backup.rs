@@ -35,7 +35,7 @@ const OTHERS: u32 = 0o007;
 pub(super) async fn back_up(mut node: Node, output: Output, path: &Path) -> Result<(), CliError> {
     check_destination(path)?;
     let response = node.client.backup(BackupRequest {}).await;
-    let chunks = response.map_err(|error| node.failed(&error))?.into_inner();
+    let chunks = node.reply(response)?;
     let chunks = chunks.map(|piece| piece.map_err(|error| node.failed(&error)));
     save(chunks, output, path).await
 }

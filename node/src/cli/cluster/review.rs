@@ -16,10 +16,7 @@ pub(super) async fn run(node: &Node, output: Output, accepts: bool) -> Result<()
         }
         false => client.get_restore_review(GetRestoreReviewRequest {}).await,
     };
-    let items = response
-        .map_err(|status| node.failed(&status))?
-        .into_inner()
-        .items;
+    let items = node.reply(response)?.items;
     let text = match (items.join("\n"), accepts) {
         (list, _) if list.is_empty() => "nothing awaits review".to_owned(),
         (list, true) => format!("{list}\nThe review is complete."),

@@ -109,7 +109,7 @@ async fn follow(
     is_dry: bool,
     frees_all: bool,
 ) -> Result<(), CliError> {
-    let mut events = started.map_err(|error| node.failed(&error))?.into_inner();
+    let mut events = node.reply(started)?;
     let spinner = output.map_or_else(indicatif::ProgressBar::hidden, progress::spinner);
     let ended = loop {
         match events.message().await {

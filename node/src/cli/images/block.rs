@@ -39,7 +39,7 @@ pub(super) async fn block(
     let blocked = ImagesClient::new(node.channel.clone())
         .block_image(request)
         .await;
-    let blocked = blocked.map_err(|status| node.failed(&status))?.into_inner();
+    let blocked = node.reply(blocked)?;
     let outcome = match (blocked.is_changed, dry_run) {
         (true, true) => "would block",
         (true, false) => "blocked",
@@ -83,10 +83,7 @@ pub(super) async fn block(
 
 pub(super) async fn unblock(node: &Node, output: Output, image: String) -> Result<(), CliError> {
     let mut client = ImagesClient::new(node.channel.clone());
-    let unblocked = client.unblock_image(UnblockImageRequest { image }).await;
-    let unblocked = unblocked
-        .map_err(|status| node.failed(&status))?
-        .into_inner();
+    let unblocked = node.reply(client.unblock_image(UnblockImageRequest { image }).await)?;
     let mut table = Table::of_fields();
     for digest in &unblocked.digests {
         table.field("unblocked", digest.as_str());

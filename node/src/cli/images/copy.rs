@@ -39,9 +39,8 @@ pub(super) async fn run(node: &Node, output: Output, copy: Arguments) -> Result<
         });
     }
     let mut client = ImagesClient::new(node.channel.clone());
-    let response = client.copy_image(request).await;
-    let response = response.map_err(|status| node.failed(&status))?;
-    let document: Value = serde_json::from_str(&response.get_ref().json)
+    let response = node.reply(client.copy_image(request).await)?;
+    let document: Value = serde_json::from_str(&response.json)
         .map_err(|error| CliError::general(error.to_string()))?;
 
     let text = |name: &str| document[name].as_str().unwrap_or_default();

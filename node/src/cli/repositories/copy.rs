@@ -36,9 +36,7 @@ pub(super) async fn run(node: &Node, output: Output, arguments: Arguments) -> Re
             dry_run,
         })
         .await;
-    let mut images = response
-        .map_err(|status| node.failed(&status))?
-        .into_inner();
+    let mut images = node.reply(response)?;
     let bar = progress::spinner(output);
     let mut totals = BTreeMap::<_, u64>::new();
     while let Some(image) = images

@@ -85,9 +85,7 @@ pub(in crate::cli) async fn run(Arguments { options, command }: Arguments) -> Re
                 .resources()
                 .export_accounts(ExportAccountsRequest {})
                 .await;
-            let export = response
-                .map_err(|status| node.failed(&status))?
-                .into_inner();
+            let export = node.reply(response)?;
             check(&export).map_err(CliError::general)?;
             if file == Path::new("-") {
                 return print(&encode(&export));

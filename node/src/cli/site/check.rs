@@ -73,7 +73,7 @@ async fn compare(node: &Node, rule: &str) -> Result<(u64, Findings), CliError> {
     );
     let failed = |status| node.failed(&status);
     let stream = client.check_replication(CheckReplicationRequest { rule });
-    let mut stream = stream.await.map_err(failed)?.into_inner();
+    let mut stream = node.reply(stream.await)?;
     let mut findings = Findings::new();
     while let Some(finding) = stream.message().await.map_err(failed)? {
         match finding.summary {

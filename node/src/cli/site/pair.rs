@@ -92,10 +92,7 @@ impl Side {
     }
 
     async fn join(&self, request: PairSiteRequest) -> Result<PairSiteResponse, CliError> {
-        let joined = client(&self.node).pair_site(request).await;
-        Ok(joined
-            .map_err(|status| self.node.failed(&status))?
-            .into_inner())
+        self.node.reply(client(&self.node).pair_site(request).await)
     }
 }
 
@@ -248,9 +245,7 @@ async fn transfer(from: &Side, to: &Side, dry_run: bool) -> Result<ResourceResul
         .resources()
         .export_accounts(ExportAccountsRequest {})
         .await;
-    let export = export
-        .map_err(|status| from.node.failed(&status))?
-        .into_inner();
+    let export = from.node.reply(export)?;
     let request = ApplyAccountsRequest {
         export: Some(export),
         keep: Vec::new(),

@@ -56,9 +56,8 @@ pub(super) async fn run(
         by: arguments.by.unwrap_or_default(),
     };
     let mut client = BrowseClient::new(node.channel.clone()).max_decoding_message_size(usize::MAX);
-    let response = client.get_usage_report(request).await;
-    let response = response.map_err(|status| node.failed(&status))?;
-    let report: UsageReport = serde_json::from_str(&response.get_ref().json)
+    let response = node.reply(client.get_usage_report(request).await)?;
+    let report: UsageReport = serde_json::from_str(&response.json)
         .map_err(|error| CliError::general(error.to_string()))?;
     if arguments.csv {
         return print(&report.to_csv().replace("\r\n", "\n"));

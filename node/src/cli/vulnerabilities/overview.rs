@@ -41,9 +41,8 @@ pub(super) async fn run(node: &Node, output: Output, arguments: Arguments) -> Re
         limit: arguments.limit.or(all).unwrap_or_default(),
     };
     let mut client = Client::new(node.channel.clone()).max_decoding_message_size(usize::MAX);
-    let response = client.get_overview(request).await;
-    let response = response.map_err(|status| node.failed(&status))?;
-    let overview: Overview = serde_json::from_str(&response.get_ref().json)
+    let response = node.reply(client.get_overview(request).await)?;
+    let overview: Overview = serde_json::from_str(&response.json)
         .map_err(|error| CliError::general(error.to_string()))?;
     if arguments.csv {
         return print(&overview.to_csv().replace("\r\n", "\n"));

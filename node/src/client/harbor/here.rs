@@ -25,8 +25,7 @@ pub(crate) async fn read(node: &Node) -> Result<Here, CliError> {
             last: after,
             limit: LOCAL_PAGE_ITEMS,
         };
-        let page = client.list_repositories(request).await;
-        let page = page.map_err(|status| node.failed(&status))?.into_inner();
+        let page = node.reply(client.list_repositories(request).await)?;
         for repository in page.repositories {
             here.add_repository(&repository.name, false);
             last = page.has_more.then_some(repository.name);
@@ -39,8 +38,7 @@ pub(crate) async fn read(node: &Node) -> Result<Here, CliError> {
             limit: LOCAL_PAGE_ITEMS,
             ..ListTrashRequest::default()
         };
-        let page = client.list_trash(request).await;
-        let page = page.map_err(|status| node.failed(&status))?.into_inner();
+        let page = node.reply(client.list_trash(request).await)?;
         for item in &page.items {
             here.add_repository(&item.repository, true);
         }
