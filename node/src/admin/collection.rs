@@ -6,7 +6,7 @@ use roadstead_cluster::metadata::{View, digests, untagged_age_ms};
 use roadstead_cluster::{garbage, image, milliseconds, read, trash};
 use roadstead_proto::rpc::admin::administration_client::AdministrationClient;
 use roadstead_proto::rpc::admin::{
-    Backlog, BlobRecord, Collected, CollectionProgress, CollectionStatus, Explanation,
+    Backlog, BlobRecord, CollectionProgress, CollectionStatus, Explanation,
     GetCollectionStatusRequest, Kept, RunCollectionRequest, Sweep,
 };
 use roadstead_proto::rpc::state::Caller;
@@ -20,7 +20,7 @@ use super::{Tools, forward, status};
 use crate::base::error::RegistryError;
 use crate::content::image_deletion::ShortDigest;
 use crate::maintenance::gc::limits::BACKLOG_COUNTED;
-use crate::maintenance::gc::{Counts, Policy, Run, Running, SweepReport};
+use crate::maintenance::gc::{Policy, Run, Running, SweepReport};
 
 pub(super) async fn status(tools: &Tools) -> Result<CollectionStatus, Status> {
     let status = tools.collector.status().await;
@@ -46,7 +46,7 @@ pub(super) async fn status(tools: &Tools) -> Result<CollectionStatus, Status> {
             oldest_link_overdue_ms: backlog.links.oldest_ms.map(since),
             counted_up_to: BACKLOG_COUNTED as u64,
         }),
-        collected: Some(collected(&status.counts)),
+        collected: Some(status.counts),
         last_sweep: status.swept.as_ref().map(sweep),
         grace_ms: settings.grace_ms,
         reading_delay_ms: read::reading_delay_ms(&settings).unwrap_or_default(),
@@ -73,19 +73,6 @@ pub(super) async fn leader_status(tools: &Tools) -> Option<CollectionStatus> {
         .await
         .ok()??;
     Some(status.into_inner()).filter(|status| status.is_leader)
-}
-
-fn collected(counts: &Counts) -> Collected {
-    Collected {
-        uploads: counts.uploads,
-        manifests: counts.manifests,
-        links: counts.links,
-        objects: counts.objects,
-        bytes: counts.bytes,
-        orphans: counts.orphans,
-        failures: counts.failures,
-        leftovers: counts.leftovers,
-    }
 }
 
 fn sweep(swept: &SweepReport) -> Sweep {
@@ -158,7 +145,7 @@ fn progress(running: &Running, keeps_versions: bool, is_finished: bool) -> Colle
         trashed_manifests,
         trashed_in_use: progress.trashed_in_use(),
         phase: progress.phase().as_str().to_owned(),
-        collected: Some(collected(&progress.counts())),
+        collected: Some(progress.counts()),
         is_finished,
         sweep: progress.swept().as_ref().map(sweep),
     }

@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use roadstead_proto::rpc::admin::verify_event::Event as RpcEvent;
-use roadstead_proto::rpc::admin::{
-    Finding, VerifyEvent, VerifyProgress, VerifyReport, VerifyRequest, finding,
-};
+use roadstead_proto::rpc::admin::{Finding, VerifyEvent, VerifyProgress, VerifyRequest, finding};
 use tokio::sync::{mpsc, watch};
 use tonic::Status;
 
@@ -65,9 +63,8 @@ async fn check_all(
 ) -> Result<(), VerifyError> {
     let metadata = verifier.guard().metadata();
     let was_due = metadata.settings().await?.verify_due;
-    let report = check_blobs(verifier, wanted, client).await?;
+    let mut report = check_blobs(verifier, wanted, client).await?;
     metrics.verified(report);
-    let mut report = report_of(&report);
     report.has_completed_restore =
         was_due && ownership::check_settings(&metadata.settings().await?).is_ok();
     let mut scan = Scan::default();
@@ -168,21 +165,5 @@ fn finding_of(finding: verify::Finding) -> Finding {
         detail: finding.detail,
         repositories: finding.repositories,
         ..Finding::default()
-    }
-}
-
-fn report_of(report: &Report) -> VerifyReport {
-    VerifyReport {
-        blobs: report.blobs,
-        bytes: report.bytes,
-        objects: report.objects,
-        missing: report.missing,
-        wrong_size: report.wrong_size,
-        wrong_hash: report.wrong_hash,
-        unreadable: report.unreadable,
-        orphans: report.orphans,
-        marked_before: report.marked_before,
-        marked_now: report.marked_now,
-        ..VerifyReport::default()
     }
 }

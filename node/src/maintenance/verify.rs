@@ -293,7 +293,7 @@ impl Verifier {
                 if let Some(finding) = checked.finding {
                     // When hashing, the mark has been cleared, so it no longer counts as a problem.
                     if finding.kind != Kind::Marked || !options.hash {
-                        report.count(finding.kind);
+                        finding.kind.count(report);
                     }
                     emit(events, Event::Finding(finding)).await?;
                 }
@@ -477,7 +477,7 @@ impl Verifier {
             .await?;
         report.marked_now += u64::from(checked.is_marked);
         if let Some(finding) = checked.finding {
-            report.count(finding.kind);
+            finding.kind.count(report);
             emit(events, Event::Finding(finding)).await?;
         }
         Ok(())
@@ -502,7 +502,7 @@ impl Verifier {
                 Some(Err(StoreError::InvalidKey { .. })) => {}
                 // An unreadable directory must not prevent the others from being scanned.
                 Some(Err(error)) => {
-                    report.count(Kind::Unreadable);
+                    Kind::Unreadable.count(report);
                     let finding = Finding {
                         kind: Kind::Unreadable,
                         digest: String::new(),
@@ -519,7 +519,7 @@ impl Verifier {
             }
             report.objects += step.len() as u64;
             for orphan in orphans.among(&self.tools, &step).await? {
-                report.count(Kind::Orphan);
+                Kind::Orphan.count(report);
                 let prefix = if orphan.unfinished {
                     "unfinished, "
                 } else {

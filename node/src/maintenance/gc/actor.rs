@@ -207,7 +207,7 @@ impl GarbageCollector {
 
 /// Triggers the next cycle immediately if this one removed anything, because more may be due.
 fn tick_if_productive(counts: Option<Counts>, context: &mut Context<GarbageCollector>) {
-    if counts.is_some_and(|counts| counts.is_any()) {
+    if counts.is_some_and(|it| it.uploads + it.manifests + it.links + it.objects > 0) {
         context.notify(Tick);
     }
 }

@@ -5,39 +5,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use roadstead_cluster::garbage::Backlog;
+use roadstead_proto::rpc::admin::Collected;
 
 use super::CollectionError;
 use crate::base::mutex::lock;
 
-/// Totals of collected garbage.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Counts {
-    /// Abandoned uploads that were expired.
-    pub(crate) uploads: u64,
-    /// Untagged manifests that were deleted.
-    pub(crate) manifests: u64,
-    /// Links that were removed.
-    pub(crate) links: u64,
-    /// Objects that were deleted from the store.
-    pub(crate) objects: u64,
-    /// The size of the deleted objects in bytes, where it is known.
-    pub(crate) bytes: u64,
-    /// Orphaned objects that were deleted. May include an object that the deleter removed during
-    /// the sweep.
-    pub(crate) orphans: u64,
-    /// Unfinished writes that were discarded under the key of a live object. May include a write
-    /// that finished during the sweep.
-    pub(crate) leftovers: u64,
-    /// Deletes that the store refused.
-    pub(crate) failures: u64,
-}
-
-impl Counts {
-    /// Returns whether anything was removed, in which case another cycle may find more.
-    pub(crate) fn is_any(&self) -> bool {
-        self.uploads + self.manifests + self.links + self.objects > 0
-    }
-}
+/// Totals of collected garbage. Orphans may include an object that the deleter removed during the
+/// sweep, and leftovers a write that finished during it.
+pub(crate) type Counts = Collected;
 
 /// The current activity of garbage collection.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]

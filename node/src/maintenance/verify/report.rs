@@ -1,30 +1,9 @@
 //! The findings and totals that a verification reports.
 
+use roadstead_proto::rpc::admin::VerifyReport;
+
 /// The running totals of a verification.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Report {
-    /// Blobs that were checked.
-    pub(crate) blobs: u64,
-    /// The total size of the checked blobs: the bytes read, or the recorded sizes.
-    pub(crate) bytes: u64,
-    /// Objects and unfinished writes that the store listed.
-    pub(crate) objects: u64,
-    /// Blobs without an object.
-    pub(crate) missing: u64,
-    /// Blobs whose object has the wrong size.
-    pub(crate) wrong_size: u64,
-    /// Blobs whose object has the wrong digest, or data that the disk has lost.
-    pub(crate) wrong_hash: u64,
-    /// Blobs and directories that the store failed to read.
-    pub(crate) unreadable: u64,
-    /// Blobs that were already marked damaged and remain so, although their object has the right
-    /// size. Only hashing clears the mark.
-    pub(crate) marked_before: u64,
-    /// Objects that the metadata does not refer to.
-    pub(crate) orphans: u64,
-    /// Blobs that this verification marked damaged.
-    pub(crate) marked_now: u64,
-}
+pub(crate) type Report = VerifyReport;
 
 /// The kind of problem found with an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,17 +54,16 @@ impl Kind {
             Self::Missing | Self::WrongSize | Self::WrongHash | Self::Unreadable
         )
     }
-}
 
-impl Report {
-    pub(super) fn count(&mut self, kind: Kind) {
-        *match kind {
-            Kind::Missing => &mut self.missing,
-            Kind::WrongSize => &mut self.wrong_size,
-            Kind::WrongHash => &mut self.wrong_hash,
-            Kind::Unreadable | Kind::Throttled => &mut self.unreadable,
-            Kind::Marked => &mut self.marked_before,
-            Kind::Orphan => &mut self.orphans,
+    /// Adds a problem of this kind to the totals.
+    pub(super) fn count(self, report: &mut Report) {
+        *match self {
+            Self::Missing => &mut report.missing,
+            Self::WrongSize => &mut report.wrong_size,
+            Self::WrongHash => &mut report.wrong_hash,
+            Self::Unreadable | Self::Throttled => &mut report.unreadable,
+            Self::Marked => &mut report.marked_before,
+            Self::Orphan => &mut report.orphans,
         } += 1;
     }
 }
