@@ -37,7 +37,7 @@ pub(super) async fn status(tools: &Tools) -> Result<CollectionStatus, Status> {
         alarm: status.alarm.unwrap_or_default(),
         phase: status.phase.to_owned(),
         rate: u64::from(status.rate),
-        pace: f64::from(status.rate) * status.factor,
+        pace: f64::from(status.rate),
         backlog: Some(Backlog {
             links: backlog.links.count,
             objects: backlog.objects.count,

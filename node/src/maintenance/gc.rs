@@ -54,7 +54,3 @@ pub(crate) use worker::{Run, Tools};
 
 pub(crate) use crate::base::error::CollectionError;
 pub(crate) use crate::base::integrity::divergence::change_settings;
-
-/// The fraction of `gc.rate` in effect, as reported by the API and metrics. The rate is never
-/// lowered.
-pub(crate) const RATE_FACTOR: f64 = 1.0;

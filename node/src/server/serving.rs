@@ -513,7 +513,6 @@ fn show_collection(metrics: &Metrics, collector: Collector) {
         counts: collector.progress().counts(),
         waits: collector.progress().waits(),
         swept: collector.progress().swept(),
-        factor: collector.factor(),
         is_alarmed: collector.is_alarmed(),
     });
 }

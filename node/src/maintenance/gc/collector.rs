@@ -13,9 +13,7 @@ use super::actor::{Collect, Force, GarbageCollector, GetStatus};
 use super::limits::{COLLECTOR_MAILBOX, STATUS_MAILBOX};
 use super::options::Options;
 use super::worker::Worker;
-use super::{
-    CollectionError, Progress, RATE_FACTOR, Run, Status, Throttle, Tools, change_settings,
-};
+use super::{CollectionError, Progress, Run, Status, Throttle, Tools, change_settings};
 use crate::base::error::RegistryError;
 use crate::base::runtime::Arbiters;
 use crate::base::runtime::mailbox::{Mailbox, Undelivered};
@@ -170,11 +168,6 @@ impl Collector {
     /// Returns whether the store was found not to belong to this cluster.
     pub(crate) fn is_alarmed(&self) -> bool {
         self.tools.guard.alarm().is_some()
-    }
-
-    /// Returns the fraction of `gc.rate` in effect.
-    pub(crate) fn factor(&self) -> f64 {
-        RATE_FACTOR
     }
 }
 

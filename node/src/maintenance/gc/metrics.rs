@@ -21,8 +21,6 @@ pub(crate) struct CollectionState {
     pub(crate) waits: Option<BacklogSnapshot>,
     /// The report of this node's latest sweep.
     pub(crate) swept: Option<SweepReport>,
-    /// The fraction of `gc.rate` in effect.
-    pub(crate) factor: f64,
     /// Whether the store was found not to belong to this cluster.
     pub(crate) is_alarmed: bool,
 }
@@ -50,8 +48,7 @@ impl Scrape<'_> {
             self.swept(swept)?;
         }
         let help = "Fraction of gc.rate in effect; always 1";
-        let factor = ConstGauge::new(state.factor);
-        self.metric("roadstead_gc_pace_factor", help, &factor)?;
+        self.metric("roadstead_gc_pace_factor", help, &ConstGauge::new(1.0))?;
         let help =
             "Whether the store marker is missing or belongs to another cluster (1) or not (0)";
         let alarm = ConstGauge::new(u64::from(state.is_alarmed));
@@ -193,7 +190,6 @@ mod tests {
                 foreign: 14,
                 error: Some("the store is gone".to_owned()),
             }),
-            factor: 0.5,
             is_alarmed: true,
         };
         let metrics = Arc::new(Metrics::new());
@@ -218,7 +214,7 @@ mod tests {
             roadstead_gc_oldest_seconds{kind="links"} 0.0
             roadstead_gc_oldest_seconds{kind="manifests"} 0.0
             roadstead_gc_oldest_seconds{kind="objects"} 9.5
-            roadstead_gc_pace_factor 0.5
+            roadstead_gc_pace_factor 1.0
             roadstead_gc_paused 1
             roadstead_gc_store_alarm 1
             roadstead_gc_sweep_duration_seconds 2.5

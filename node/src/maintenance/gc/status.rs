@@ -6,7 +6,7 @@ use roadstead_proto::rpc::state::Settings;
 
 use super::limits::BACKLOG_COUNTED;
 use super::options::Options;
-use super::{BacklogSnapshot, CollectionError, Counts, Progress, RATE_FACTOR, SweepReport, Tools};
+use super::{BacklogSnapshot, CollectionError, Counts, Progress, SweepReport, Tools};
 use crate::base::integrity::ownership;
 
 /// The state of garbage collection, as seen by one node.
@@ -22,8 +22,6 @@ pub(crate) struct Status {
     pub(crate) phase: &'static str,
     /// The configured `gc.rate`, in objects per second.
     pub(crate) rate: u32,
-    /// The fraction of `gc.rate` in effect.
-    pub(crate) factor: f64,
     /// The backlog of garbage.
     pub(crate) waits: BacklogSnapshot,
     /// The totals since this node started.
@@ -49,7 +47,6 @@ impl Status {
             alarm: tools.guard.alarm().or(unverified),
             phase: progress.phase().as_str(),
             rate: options.rate,
-            factor: RATE_FACTOR,
             waits,
             counts: progress.counts(),
             swept: progress.swept(),
