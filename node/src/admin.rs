@@ -55,6 +55,7 @@ mod vulnerabilities;
 mod web_login;
 
 use std::io;
+use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -188,6 +189,16 @@ pub(crate) struct Exposure {
     pub(crate) registry_url: String,
     /// `ui.enabled`
     pub(crate) has_ui: bool,
+}
+
+/// Parses a field of a request.
+fn parse<T: FromStr<Err: ToString>>(text: &str) -> Result<T, Status> {
+    T::from_str(text).map_err(|error| Status::invalid_argument(error.to_string()))
+}
+
+/// Parses a field of a request that may be empty.
+fn parse_optional<T: FromStr<Err: ToString>>(text: &str) -> Result<Option<T>, Status> {
+    (!text.is_empty()).then(|| parse(text)).transpose()
 }
 
 /// Returns the page length for a requested limit. A limit of 0 selects the maximum.

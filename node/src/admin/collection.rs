@@ -23,8 +23,7 @@ use crate::maintenance::gc::limits::BACKLOG_COUNTED;
 use crate::maintenance::gc::{Policy, Run, Running, SweepReport};
 
 pub(super) async fn status(tools: &Tools) -> Result<CollectionStatus, Status> {
-    let status = tools.collector.status().await;
-    let status = status.map_err(|error| status::of(&error))?;
+    let status = tools.collector.status().await?;
     let (waits, settings) = (status.waits, status.settings);
     let backlog = waits.backlog;
     let since = |time_ms| waits.now_ms.saturating_sub(time_ms);
@@ -152,8 +151,7 @@ fn progress(running: &Running, keeps_versions: bool, is_finished: bool) -> Colle
 }
 
 pub(super) async fn set_paused(tools: &Tools, is_paused: bool) -> Result<(), Status> {
-    let set = tools.collector.set_paused(is_paused).await;
-    set.map_err(|error| status::of(&error))?;
+    tools.collector.set_paused(is_paused).await?;
     tracing::info!(is_paused, "garbage collection pause state changed");
     Ok(())
 }

@@ -15,7 +15,7 @@ use roadstead_proto::{Digest, RepositoryName};
 use tonic::Status;
 
 use super::limits::{CONTENTS_CHECKED_PAGE, CONTENTS_PAGE, CONTENTS_STORE_READS, ORIGIN_TIMES_MAX};
-use super::{Tools, audit, status, truncate_page};
+use super::{Tools, audit, parse, status, truncate_page};
 use crate::content::registry::Registry;
 use crate::maintenance::verify::images::lacking;
 
@@ -31,8 +31,7 @@ pub(super) async fn list(
         check_store(registry, name.as_str(), &page.manifests).await?;
     }
     for manifest in &mut page.manifests {
-        let found = registry.read_local(|view| lacking(view, name.as_str(), &manifest.digest));
-        let found = found.map_err(|error| status::of(&error))?;
+        let found = registry.read_local(|view| lacking(view, name.as_str(), &manifest.digest))?;
         manifest.lacking = found.into_iter().next().unwrap_or_default();
         tokio::task::yield_now().await;
     }
@@ -86,8 +85,9 @@ async fn check_store(
 ) -> Result<(), Status> {
     let mut blobs = BTreeSet::<Digest>::new();
     for manifest in manifests {
-        let row = registry.read_local(|view| view.row(&keys::contents(name, &manifest.digest)));
-        let row = row.map_err(|error| status::of(&error))?.unwrap_or_default();
+        let row = registry
+            .read_local(|view| view.row(&keys::contents(name, &manifest.digest)))?
+            .unwrap_or_default();
         blobs.extend(row.digests.iter().filter_map(|it| it.parse().ok()));
     }
     // Hashing is left to `roadstead verify --hash`, which reads each shared layer only once.
@@ -119,9 +119,4 @@ pub(super) async fn set_times(tools: &Tools, request: SetOriginTimesRequest) -> 
     let metadata = &tools.metadata;
     let recorded = metadata.execute(Action::RecordPulls(pulls)).await;
     recorded.map_err(status::of_command)
-}
-
-fn parse<T: std::str::FromStr<Err: ToString>>(text: &str) -> Result<T, Status> {
-    let parsed = text.parse::<T>();
-    parsed.map_err(|error| Status::invalid_argument(error.to_string()))
 }

@@ -6,10 +6,9 @@ use roadstead_proto::rpc::admin::{
     GetDescriptionRequest, RepositoryDescription, SetDescriptionRequest,
 };
 use roadstead_proto::rpc::state::Description;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 
-use super::{RpcResult, Tools, audit, members};
-use crate::auth::Principal;
+use super::{RpcResult, Tools, audit, members, parse};
 use crate::manage::descriptions;
 
 #[derive(Debug)]
@@ -21,8 +20,8 @@ impl Descriptions for Service {
         &self,
         request: Request<GetDescriptionRequest>,
     ) -> RpcResult<RepositoryDescription> {
-        let name = parse(&request.get_ref().repository)?;
-        let found = descriptions::get(&self.0.metadata, &principal(&request), &name).await?;
+        let name: RepositoryName = parse(&request.get_ref().repository)?;
+        let found = descriptions::get(&self.0.metadata, &members::reader(&request), &name).await?;
         Ok(respond(found))
     }
 
@@ -30,24 +29,14 @@ impl Descriptions for Service {
         &self,
         request: Request<SetDescriptionRequest>,
     ) -> RpcResult<RepositoryDescription> {
-        let (principal, request) = (principal(&request), request.into_inner());
-        let name = parse(&request.repository)?;
+        let (principal, request) = (members::reader(&request), request.into_inner());
+        let name: RepositoryName = parse(&request.repository)?;
         audit::arguments(format!("repository={name}"));
         let (access, metadata) = (self.0.write_access()?, &self.0.metadata);
         let (text, version) = (&request.text, request.expected_version);
         let stored = descriptions::set(access, metadata, &principal, &name, text, version).await?;
         Ok(respond(stored))
     }
-}
-
-/// A caller with the method's role is not limited by access rules.
-fn principal<T>(request: &Request<T>) -> Principal {
-    members::member(request).map_or(Principal::UNRESTRICTED, |it| it.principal)
-}
-
-fn parse(name: &str) -> Result<RepositoryName, Status> {
-    let parsed = name.parse::<RepositoryName>();
-    parsed.map_err(|error| Status::invalid_argument(error.to_string()))
 }
 
 fn respond(description: Description) -> Response<RepositoryDescription> {

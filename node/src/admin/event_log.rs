@@ -1,8 +1,5 @@
 //! The `Events` service: webhooks, the audit log and tag history.
 
-use std::fmt::Display;
-use std::str::FromStr;
-
 use roadstead_proto::rpc::events::events_server::Events;
 use roadstead_proto::rpc::events::{
     AuditPage, Endpoint, ListAuditEntriesRequest, ListDeliveriesRequest, ListEndpointsRequest,
@@ -14,7 +11,7 @@ use roadstead_proto::rpc::state::Deliveries;
 use tonic::{Request, Response, Status};
 
 use super::audit::arguments;
-use super::{RpcResult, Tools, members, page_length, status};
+use super::{RpcResult, Tools, members, page_length, parse, parse_optional, status};
 use crate::base::error::RegistryError;
 use crate::content::audit::{self, Filter, Page};
 use crate::content::image_deletion::ShortDigest;
@@ -227,14 +224,6 @@ impl Events for Service {
         })?;
         Ok(Response::new(RestoreTagResponse { digest }))
     }
-}
-
-fn parse<T: FromStr<Err: Display>>(text: &str) -> Result<T, Status> {
-    T::from_str(text).map_err(|error| Status::invalid_argument(error.to_string()))
-}
-
-fn parse_optional<T: FromStr<Err: Display>>(text: &str) -> Result<Option<T>, Status> {
-    (!text.is_empty()).then(|| parse(text)).transpose()
 }
 
 fn failed(error: Error) -> Status {

@@ -18,7 +18,7 @@ use tonic::{Request, Response, Status};
 
 use super::events::{EventSender, Events, events};
 use super::limits::{EVENTS_BUFFERED, PROGRESS_INTERVAL};
-use super::{RpcResult, Tools, audit, contents, status};
+use super::{RpcResult, Tools, audit, contents, parse, status};
 use crate::base::error::with_causes;
 use crate::base::integrity::marker::StoreGuard;
 use crate::base::review::UNTIL_ACCEPTED;
@@ -117,11 +117,8 @@ impl Migration for Service {
         let blob = blob
             .map_err(status::of_metadata)?
             .ok_or_else(|| Status::not_found("blob not found"))?;
-        let (guard, parsed) = (
-            self.tools.verifier.guard().clone(),
-            digest.parse::<Digest>(),
-        );
-        let digest = parsed.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let guard = self.tools.verifier.guard().clone();
+        let digest = parse::<Digest>(&digest)?;
         let reader = match object::open(self.importer.store(), &blob, None).await {
             Ok(reader) => recheck::verified(&guard, &digest, reader),
             Err(error) => return Err(read_status(guard, digest, error).await),

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
 use super::events::{EventSender, Events, events};
-use super::{RpcResult, Tools, audit, members, status};
+use super::{RpcResult, Tools, audit, members, parse_optional, status};
 use crate::base::error::RegistryError;
 use crate::config::policy_document;
 use crate::maintenance::repository_policy::retention::Pass;
@@ -29,10 +29,7 @@ pub(super) struct Service {
 
 impl Service {
     async fn current(&self) -> Result<StoredPolicy, Status> {
-        self.policies
-            .current()
-            .await
-            .map_err(|error| status::of(&error))
+        Ok(self.policies.current().await?)
     }
 }
 
@@ -77,7 +74,7 @@ impl policies_server::Policies for Service {
         let kept = blocks::keep(&current, &mut document);
         if dry_run && self.policies.file.is_none() {
             let command = Action::SetPolicy(document.clone());
-            check_primary(&self.tools.metadata, &command).map_err(|error| status::of(&error))?;
+            check_primary(&self.tools.metadata, &command)?;
         }
         let changes = changes::describe(&current, &document);
         let warnings = policy_warnings(&self.tools.metadata, &document);
@@ -91,8 +88,7 @@ impl policies_server::Policies for Service {
         let lost = changes::lost_exceptions(&current, &document, roadstead_cluster::unix_ms());
         response.warnings.extend(lost);
         if response.is_changed && !dry_run {
-            let replaced = self.policies.replace(document).await;
-            response.revision = replaced.map_err(|error| status::of(&error))?;
+            response.revision = self.policies.replace(document).await?;
         }
         audit::arguments(format!(
             "revision={} dry_run={dry_run}{changes}",
@@ -125,8 +121,7 @@ impl policies_server::Policies for Service {
         let registry = self.policies.registry.clone();
         let registry =
             registry.ok_or_else(|| Status::unimplemented("this node serves no images"))?;
-        let preview =
-            Preview::new(registry, &document, &project).map_err(|error| status::of(&error))?;
+        let preview = Preview::new(registry, &document, &project)?;
         Ok(Response::new(events(&self.stopped, |client| async move {
             if let Err(error) = send_denied(preview, &client).await {
                 let _ = client.send(Err(status::of(&error))).await;
@@ -164,10 +159,7 @@ impl policies_server::Policies for Service {
             mut projects,
             lists_kept,
         } = request.into_inner();
-        let filter = (!repository.is_empty()).then(|| repository.parse::<RepositoryGlob>());
-        let filter = filter
-            .transpose()
-            .map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let filter = parse_optional::<RepositoryGlob>(&repository)?;
         for document in policy.iter().chain(projects.values()) {
             policy_document::validate(document).map_err(Status::invalid_argument)?;
         }
@@ -222,9 +214,7 @@ impl policies_server::Policies for Service {
                     totals = policies.run_retention(access, |totals| drop(client.try_send(Ok(totals)))) => totals,
                     () = client.closed() => return,
                 };
-                let _ = client
-                    .send(totals.map_err(|error| status::of(&error)))
-                    .await;
+                let _ = client.send(totals.map_err(Status::from)).await;
             },
         )))
     }

@@ -24,8 +24,8 @@ pub(super) async fn list(
     let length = page_length(request.limit);
     let (mut found, mut next) = (Vec::new(), Some(request.last.clone()));
     while let Some(last) = next.filter(|_| found.len() <= length) {
-        let page = repositories::list(&tools.metadata, &last, super::ADMINISTRATION_PAGE + 1).await;
-        let page = page.map_err(|error| status::of(&error))?;
+        let page =
+            repositories::list(&tools.metadata, &last, super::ADMINISTRATION_PAGE + 1).await?;
         next = page.last().map(|it| it.0.clone());
         found.extend(page.into_iter().filter(|it| reader.may_list(&it.0)));
     }
@@ -56,7 +56,7 @@ pub(super) async fn delete(
     let name: RepositoryName = request
         .repository
         .parse()
-        .map_err(|error| status::of(&RegistryError::NameInvalid(error)))?;
+        .map_err(RegistryError::NameInvalid)?;
     if let Some(member) = member {
         member.require(Action::Admin, &name)?;
         if request.purge {

@@ -50,7 +50,7 @@ impl Robots for Service {
             ));
         }
         validate(&robots::resource(&request)).map_err(Status::invalid_argument)?;
-        let secret = Secret::generate().map_err(|error| status::of(&error))?;
+        let secret = Secret::generate()?;
         let expires_at_unix_ms = expiry(lifetime_ms);
         let create = CreateRobot {
             name: name.to_owned(),
@@ -97,7 +97,7 @@ impl Robots for Service {
             .map_err(status::of_metadata)?
             .ok_or_else(|| not_found(name))?;
         let expires_at_unix_ms = rotated_expiry(name, &row, request.lifetime_ms)?;
-        let secret = Secret::replacing(&row).map_err(|error| status::of(&error))?;
+        let secret = Secret::replacing(&row)?;
         let rotate = RotateRobot {
             name: name.to_owned(),
             secret_hash: secret.hash,

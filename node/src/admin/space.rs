@@ -49,8 +49,7 @@ impl Space for Service {
             // An imported manifest is untagged until its tag or subject follows.
             super::migration::check_no_unfinished_import(&self.tools).await?;
         }
-        let running = self.tools.collector.force(request);
-        let (running, guard) = running.map_err(|error| status::of(&error))?;
+        let (running, guard) = self.tools.collector.force(request)?;
         let keeps_versions = self.tools.verifier.tools.store.keeps_versions();
         Ok(Response::new(events(
             &self.stopped,

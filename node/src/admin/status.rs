@@ -35,6 +35,12 @@ pub(super) fn of_metadata(error: Error) -> Status {
     }
 }
 
+impl From<RegistryError> for Status {
+    fn from(error: RegistryError) -> Self {
+        of(&error)
+    }
+}
+
 impl From<OperationError> for Status {
     fn from(error: OperationError) -> Self {
         match error {

@@ -1,7 +1,6 @@
 //! The `Trash` service.
 
 use roadstead_cluster::RequestContext;
-use roadstead_proto::RepositoryGlob;
 use roadstead_proto::rpc::admin::restore_from_trash_request::Selection;
 use roadstead_proto::rpc::admin::trash_server::Trash;
 use roadstead_proto::rpc::admin::{
@@ -11,7 +10,7 @@ use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
 use super::events::{EventSender, Events, events};
-use super::{RpcResult, Tools, audit, members};
+use super::{RpcResult, Tools, audit, members, parse_optional};
 use crate::auth::Principal;
 use crate::base::error::OperationError;
 use crate::content::image_deletion::Target;
@@ -68,11 +67,8 @@ impl Trash for Service {
 
     async fn list_trash(&self, request: Request<ListTrashRequest>) -> RpcResult<TrashPage> {
         let (member, request) = (members::member(&request), request.into_inner());
-        let repositories = present(request.repository).map(|it| it.parse::<RepositoryGlob>());
         let filter = Filter {
-            repositories: repositories
-                .transpose()
-                .map_err(|error| Status::invalid_argument(error.to_string()))?,
+            repositories: parse_optional(&request.repository)?,
             run: present(request.run),
         };
         let parameters = Parameters {
