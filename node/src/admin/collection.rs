@@ -6,7 +6,7 @@ use roadstead_cluster::metadata::{View, digests, untagged_age_ms};
 use roadstead_cluster::{garbage, image, milliseconds, read, trash};
 use roadstead_proto::rpc::admin::administration_client::AdministrationClient;
 use roadstead_proto::rpc::admin::{
-    Backlog, BlobRecord, Collected, CollectionProgress, CollectionStatus, Explanation,
+    Backlog, BlobRecord, CollectionProgress, CollectionStatus, Explanation,
     GetCollectionStatusRequest, Kept, RunCollectionRequest, Sweep,
 };
 use roadstead_proto::rpc::state::Caller;
@@ -20,11 +20,10 @@ use super::{Tools, forward, status};
 use crate::base::error::RegistryError;
 use crate::content::image_deletion::ShortDigest;
 use crate::maintenance::gc::limits::BACKLOG_COUNTED;
-use crate::maintenance::gc::{Counts, Policy, Run, Running, SweepReport};
+use crate::maintenance::gc::{Policy, Run, Running, SweepReport};
 
 pub(super) async fn status(tools: &Tools) -> Result<CollectionStatus, Status> {
-    let status = tools.collector.status().await;
-    let status = status.map_err(|error| status::of(&error))?;
+    let status = tools.collector.status().await?;
     let (waits, settings) = (status.waits, status.settings);
     let backlog = waits.backlog;
     let since = |time_ms| waits.now_ms.saturating_sub(time_ms);
@@ -37,7 +36,7 @@ pub(super) async fn status(tools: &Tools) -> Result<CollectionStatus, Status> {
         alarm: status.alarm.unwrap_or_default(),
         phase: status.phase.to_owned(),
         rate: u64::from(status.rate),
-        pace: f64::from(status.rate) * status.factor,
+        pace: f64::from(status.rate),
         backlog: Some(Backlog {
             links: backlog.links.count,
             objects: backlog.objects.count,
@@ -46,7 +45,7 @@ pub(super) async fn status(tools: &Tools) -> Result<CollectionStatus, Status> {
             oldest_link_overdue_ms: backlog.links.oldest_ms.map(since),
             counted_up_to: BACKLOG_COUNTED as u64,
         }),
-        collected: Some(collected(&status.counts)),
+        collected: Some(status.counts),
         last_sweep: status.swept.as_ref().map(sweep),
         grace_ms: settings.grace_ms,
         reading_delay_ms: read::reading_delay_ms(&settings).unwrap_or_default(),
@@ -73,19 +72,6 @@ pub(super) async fn leader_status(tools: &Tools) -> Option<CollectionStatus> {
         .await
         .ok()??;
     Some(status.into_inner()).filter(|status| status.is_leader)
-}
-
-fn collected(counts: &Counts) -> Collected {
-    Collected {
-        uploads: counts.uploads,
-        manifests: counts.manifests,
-        links: counts.links,
-        objects: counts.objects,
-        bytes: counts.bytes,
-        orphans: counts.orphans,
-        failures: counts.failures,
-        leftovers: counts.leftovers,
-    }
 }
 
 fn sweep(swept: &SweepReport) -> Sweep {
@@ -158,15 +144,14 @@ fn progress(running: &Running, keeps_versions: bool, is_finished: bool) -> Colle
         trashed_manifests,
         trashed_in_use: progress.trashed_in_use(),
         phase: progress.phase().as_str().to_owned(),
-        collected: Some(collected(&progress.counts())),
+        collected: Some(progress.counts()),
         is_finished,
         sweep: progress.swept().as_ref().map(sweep),
     }
 }
 
 pub(super) async fn set_paused(tools: &Tools, is_paused: bool) -> Result<(), Status> {
-    let set = tools.collector.set_paused(is_paused).await;
-    set.map_err(|error| status::of(&error))?;
+    tools.collector.set_paused(is_paused).await?;
     tracing::info!(is_paused, "garbage collection pause state changed");
     Ok(())
 }

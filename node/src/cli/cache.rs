@@ -2,13 +2,14 @@
 
 use clap::{Args, Subcommand};
 use roadstead_proto::rpc::admin::cache_client::CacheClient;
-use roadstead_proto::rpc::admin::{GetCacheStatusRequest, NodeCache, WarmCacheRequest, WarmedNode};
-use serde_json::{Value, json};
+use roadstead_proto::rpc::admin::{GetCacheStatusRequest, NodeCache, WarmCacheRequest};
+use serde_json::json;
 
 use super::audit::or_dash;
 use super::format::{count, size};
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
-use super::table::{Table, left, right};
+use super::table::Table;
+use crate::manage::browse::present;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -53,104 +54,47 @@ async fn status(node: &Node, output: Output) -> Result<(), CliError> {
     let response = client
         .get_cache_status(GetCacheStatusRequest::default())
         .await;
-    let nodes = response
-        .map_err(|status| node.failed(&status))?
-        .into_inner()
-        .nodes;
-    let mut table = Table::new(&[
-        left("NODE"),
-        left("ADDRESS"),
-        right("BLOBS"),
-        right("SIZE"),
-        right("CAPACITY"),
-        right("HITS"),
-        right("MISSES"),
-        right("ERRORS"),
-        left("STATE"),
-    ]);
-    for cache in &nodes {
-        let known = |text: String| {
-            if cache.is_enabled {
-                text
-            } else {
-                "-".to_owned()
-            }
-        };
-        let state = match cache.failure.as_str() {
-            "" if cache.is_enabled => "enabled",
+    let nodes = node.reply(response)?.nodes;
+    let known = |cache: &NodeCache, text: String| match cache.is_enabled {
+        true => text,
+        false => "-".to_owned(),
+    };
+    let table = Table::of(&nodes)
+        .left("NODE", |it| it.node)
+        .left("ADDRESS", |it| or_dash(&it.address))
+        .right("BLOBS", |it| known(it, it.blobs.to_string()))
+        .right("SIZE", |it| known(it, size(it.size)))
+        .right("CAPACITY", |it| known(it, size(it.capacity)))
+        .right("HITS", |it| known(it, it.hits.to_string()))
+        .right("MISSES", |it| known(it, it.misses.to_string()))
+        .right("ERRORS", |it| known(it, it.errors.to_string()))
+        .left("STATE", |it| match it.failure.as_str() {
+            "" if it.is_enabled => "enabled",
             "" => "disabled",
             failure => failure,
-        };
-        table.row([
-            cache.node.to_string(),
-            or_dash(&cache.address),
-            known(cache.blobs.to_string()),
-            known(size(cache.size)),
-            known(size(cache.capacity)),
-            known(cache.hits.to_string()),
-            known(cache.misses.to_string()),
-            known(cache.errors.to_string()),
-            state.to_owned(),
-        ]);
-    }
-    let document = json!({ "nodes": Vec::from_iter(nodes.iter().map(cache_json)) });
+        });
+    let document = json!({ "nodes": nodes });
     print_either(output, &document, &table.to_string())
 }
 
-fn cache_json(cache: &NodeCache) -> Value {
-    json!({
-        "node": cache.node,
-        "address": cache.address,
-        "failure": cache.failure,
-        "is_enabled": cache.is_enabled,
-        "directory": cache.directory,
-        "blobs": cache.blobs,
-        "size": cache.size,
-        "capacity": cache.capacity,
-        "hits": cache.hits,
-        "misses": cache.misses,
-        "evictions": cache.evictions,
-        "errors": cache.errors,
-    })
-}
-
 async fn warm(node: &Node, output: Output, request: WarmCacheRequest) -> Result<(), CliError> {
-    let (mut client, failed) = (CacheClient::new(node.channel.clone()), |status| {
-        node.failed(&status)
-    });
-    let mut events = client
-        .warm_cache(request)
-        .await
-        .map_err(failed)?
-        .into_inner();
+    let mut client = CacheClient::new(node.channel.clone());
+    let failed = |status| node.failed(&status);
+    let mut events = node.reply(client.warm_cache(request).await)?;
     let mut nodes = Vec::new();
     while let Some(warmed) = events.message().await.map_err(failed)? {
         nodes.push(warmed);
     }
     nodes.sort_by_key(|warmed| warmed.node);
-    let mut table = Table::new(&[
-        left("NODE"),
-        left("ADDRESS"),
-        right("BLOBS"),
-        right("SIZE"),
-        right("DOWNLOADED"),
-        left("STATE"),
-    ]);
-    for warmed in &nodes {
-        let state = Some(warmed.failure.as_str()).filter(|failure| !failure.is_empty());
-        table.row([
-            warmed.node.to_string(),
-            or_dash(&warmed.address),
-            warmed.blobs.to_string(),
-            size(warmed.size),
-            size(warmed.downloaded),
-            state.unwrap_or("warm").to_owned(),
-        ]);
-    }
-    let document = json!({
-        "digest": nodes.first().map(|warmed| &warmed.digest),
-        "nodes": Vec::from_iter(nodes.iter().map(warmed_json)),
-    });
+    let table = Table::of(&nodes)
+        .left("NODE", |it| it.node)
+        .left("ADDRESS", |it| or_dash(&it.address))
+        .right("BLOBS", |it| it.blobs)
+        .right("SIZE", |it| size(it.size))
+        .right("DOWNLOADED", |it| size(it.downloaded))
+        .left("STATE", |it| present(it.failure.as_str()).unwrap_or("warm"));
+    let digest = nodes.first().map(|warmed| &warmed.digest);
+    let document = json!({ "digest": digest, "nodes": nodes });
     print_either(output, &document, &table.to_string())?;
     match nodes
         .iter()
@@ -163,15 +107,4 @@ async fn warm(node: &Node, output: Output, request: WarmCacheRequest) -> Result<
             count(cold as u64, "node")
         ))),
     }
-}
-
-fn warmed_json(warmed: &WarmedNode) -> Value {
-    json!({
-        "node": warmed.node,
-        "address": warmed.address,
-        "failure": warmed.failure,
-        "blobs": warmed.blobs,
-        "size": warmed.size,
-        "downloaded": warmed.downloaded,
-    })
 }

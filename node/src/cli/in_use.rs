@@ -9,16 +9,15 @@ use clap::{Args, Subcommand};
 use roadstead_cluster::milliseconds;
 use roadstead_proto::rpc::admin::in_use_client::InUseClient;
 use roadstead_proto::rpc::admin::{
-    BindSourceRequest, ForgetSourceRequest, ListSourcesRequest, ReportInUseRequest,
-    ReportInUseResponse, Source,
+    BindSourceRequest, ForgetSourceRequest, ListSourcesRequest, ReportInUseRequest, Source,
 };
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::audit::or_dash;
 use super::format::{count, time};
 use super::prompt::Confirmation;
 use super::remote::{CliError, EXIT_CODES, Node, Options, print_either};
-use super::table::{Table, left, right};
+use super::table::Table;
 use crate::base::task::spawn_blocking;
 use crate::content::in_use::report;
 use crate::manage::browse::present;
@@ -71,9 +70,7 @@ enum Command {
 
 pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
     let node = Node::connect(&options).await?;
-    let (mut client, failed) = (InUseClient::new(node.channel.clone()), |status| {
-        node.failed(&status)
-    });
+    let mut client = InUseClient::new(node.channel.clone());
     let (document, text) = match command {
         Command::Bind {
             name,
@@ -81,12 +78,8 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             scope,
             silent_after,
         } => {
-            let sources = client
-                .list_sources(ListSourcesRequest {})
-                .await
-                .map_err(failed)?
-                .into_inner()
-                .sources;
+            let response = client.list_sources(ListSourcesRequest {}).await;
+            let sources = node.reply(response)?.sources;
             let former = sources
                 .into_iter()
                 .find(|it| it.name == name)
@@ -97,12 +90,8 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 repositories: present(scope.patterns()).unwrap_or(former.repositories),
                 silent_after_ms: silent_after.map_or(former.silent_after_ms, milliseconds),
             };
-            let source = client
-                .bind_source(request)
-                .await
-                .map_err(failed)?
-                .into_inner();
-            (source_json(&source), table(&[source]))
+            let source = node.reply(client.bind_source(request).await)?;
+            (json!(source), table(&[source]))
         }
         Command::Report {
             source,
@@ -117,30 +106,22 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 ..parsed.map_err(|error| CliError::general(error.to_string()))??
             };
             let unread = request.unread.clone();
-            let response = client
-                .report_in_use(request)
-                .await
-                .map_err(failed)?
-                .into_inner();
-            let ReportInUseResponse {
-                images,
-                added,
-                removed,
-                unresolved,
-                trashed,
-                restored,
-            } = response;
+            let response = node.reply(client.report_in_use(request).await)?;
+            let mut document = json!(response);
+            document["unread"] = json!(unread);
+            let (added, removed, unresolved) =
+                (response.added, response.removed, response.unresolved);
             let mut text = format!(
                 "{source} protects {} ({added} added, {removed} removed)",
-                count(images, "digest")
+                count(response.images, "digest")
             );
-            for image in &restored {
+            for image in &response.restored {
                 text += &format!("\nrestored from the trash: {image}");
             }
             for object in &unread {
                 text += &format!("\nwarning: {object}");
             }
-            for image in &trashed {
+            for image in &response.trashed {
                 text += &format!(
                     "\nwarning: {image} is in use but in the trash; see `roadstead trash restore`"
                 );
@@ -151,30 +132,18 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                     count(unresolved, "tag")
                 );
             }
-            (
-                json!({ "images": images, "added": added, "removed": removed, "unresolved": unresolved, "trashed": trashed, "restored": restored, "unread": unread }),
-                text,
-            )
+            (document, text)
         }
         Command::List => {
-            let sources = client
-                .list_sources(ListSourcesRequest {})
-                .await
-                .map_err(failed)?
-                .into_inner()
-                .sources;
-            (
-                json!({ "sources": Vec::from_iter(sources.iter().map(source_json)) }),
-                table(&sources),
-            )
+            let response = client.list_sources(ListSourcesRequest {}).await;
+            let sources = node.reply(response)?.sources;
+            (json!({ "sources": sources }), table(&sources))
         }
         Command::Delete { name, confirmation } => {
             let question = format!("Delete the source {name}, and stop protecting its images?");
             confirmation.ask(&question).await?;
-            client
-                .forget_source(ForgetSourceRequest { name: name.clone() })
-                .await
-                .map_err(failed)?;
+            let request = ForgetSourceRequest { name: name.clone() };
+            node.reply(client.forget_source(request).await)?;
             (
                 json!({ "name": name }),
                 format!("removed the source {name}"),
@@ -194,19 +163,6 @@ fn read(file: &Path) -> Result<ReportInUseRequest, CliError> {
     };
     parsed.map_err(|reason| {
         CliError::usage(format!("{}: {reason}; nothing was changed", file.display()))
-    })
-}
-
-fn source_json(source: &Source) -> Value {
-    json!({
-        "name": source.name,
-        "identity": source.identity,
-        "repositories": source.repositories,
-        "silent_after_ms": source.silent_after_ms,
-        "reported_at_unix_ms": source.reported_at_unix_ms,
-        "images": source.images,
-        "is_silent": source.is_silent,
-        "unread": source.unread,
     })
 }
 
@@ -239,23 +195,12 @@ pub(super) async fn warn_of_awaited(node: &Node) -> bool {
 }
 
 fn table(sources: &[Source]) -> String {
-    let mut table = Table::new(&[
-        left("SOURCE"),
-        left("IDENTITY"),
-        left("REPOSITORIES"),
-        right("DIGESTS"),
-        left("LAST REPORT"),
-        left("STATE"),
-    ]);
-    for source in sources {
-        table.row([
-            source.name.clone(),
-            or_dash(&source.identity),
-            source.repositories.join(","),
-            source.images.to_string(),
-            time(source.reported_at_unix_ms),
-            fault(source).unwrap_or("ok").to_owned(),
-        ]);
-    }
-    table.to_string()
+    Table::of(sources)
+        .left("SOURCE", |it| &it.name)
+        .left("IDENTITY", |it| or_dash(&it.identity))
+        .left("REPOSITORIES", |it| it.repositories.join(","))
+        .right("DIGESTS", |it| it.images)
+        .left("LAST REPORT", |it| time(it.reported_at_unix_ms))
+        .left("STATE", |it| fault(it).unwrap_or("ok"))
+        .to_string()
 }

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::format::{age, count, time};
 use super::prompt::Confirmation;
 use super::remote::{CliError, EXIT_CODES, Node, Options, print_either};
-use super::table::{Table, left, right};
+use super::table::Table;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -51,21 +51,19 @@ enum Command {
 pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
     let node = Node::connect(&options).await?;
     let mut client = EventsClient::new(node.channel.clone());
-    let failed = |status| node.failed(&status);
     let (document, text) = match command {
         Command::Status => {
             let response = client.list_endpoints(ListEndpointsRequest {}).await;
-            let endpoints = response.map_err(failed)?.into_inner().endpoints;
-            let documents: Vec<_> = endpoints.iter().map(document).collect();
-            (json!({ "endpoints": documents }), table(endpoints))
+            let endpoints = node.reply(response)?.endpoints;
+            (json!({ "endpoints": endpoints }), table(&endpoints))
         }
         Command::Deliveries { name } => {
             let response = client.list_deliveries(ListDeliveriesRequest { name }).await;
-            deliveries(&response.map_err(failed)?.into_inner().deliveries)
+            deliveries(&node.reply(response)?.deliveries)
         }
         Command::Test { name } => {
             let response = client.test_endpoint(TestEndpointRequest { name }).await;
-            let status = response.map_err(failed)?.into_inner().http_status;
+            let status = node.reply(response)?.http_status;
             (
                 json!({ "http_status": status }),
                 format!("test event accepted with status {status}"),
@@ -80,7 +78,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             let question = format!("Discard {events} undelivered event of {name}?");
             confirmation.ask(&question).await?;
             let response = client.skip_events(SkipEventsRequest { name, all }).await;
-            let skipped = response.map_err(failed)?.into_inner().skipped;
+            let skipped = node.reply(response)?.skipped;
             (
                 json!({ "skipped": skipped }),
                 format!("skipped {}", count(skipped, "event")),
@@ -91,75 +89,35 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
 }
 
 fn deliveries(deliveries: &[Delivery]) -> (Value, String) {
-    let mut documents = Vec::new();
-    let mut table = Table::new(&[
-        left("TIME"),
-        left("ACTION"),
-        left("TARGET"),
-        right("ATTEMPTS"),
-        left("RESULT"),
-    ]);
-    for it in deliveries {
-        documents.push(json!({
-            "at_unix_ms": it.at_unix_ms,
-            "action": it.action,
-            "repository": it.repository,
-            "tag": it.tag,
-            "digest": it.digest,
-            "status": it.status,
-            "error": it.error,
-            "duration_ms": it.duration_ms,
-            "attempts": it.attempts,
-        }));
-        let target = match (it.tag.as_str(), it.digest.as_str()) {
+    let table = Table::of(deliveries)
+        .left("TIME", |it| time(it.at_unix_ms))
+        .left("ACTION", |it| &it.action)
+        .left("TARGET", |it| match (it.tag.as_str(), it.digest.as_str()) {
             ("", "") => it.repository.clone(),
             ("", digest) => format!("{}@{digest}", it.repository),
             (tag, _) => format!("{}:{tag}", it.repository),
-        };
-        let result = match it.error.as_str() {
+        })
+        .right("ATTEMPTS", |it| it.attempts)
+        .left("RESULT", |it| match it.error.as_str() {
             "" => it.status.to_string(),
             error => error.to_owned(),
-        };
-        let (at, attempts) = (time(it.at_unix_ms), it.attempts.to_string());
-        table.row([at, it.action.clone(), target, attempts, result]);
-    }
-    (json!({ "deliveries": documents }), table.to_string())
+        });
+    (json!({ "deliveries": deliveries }), table.to_string())
 }
 
-fn document(endpoint: &Endpoint) -> Value {
-    json!({
-        "name": endpoint.name,
-        "is_configured": endpoint.is_configured,
-        "backlog": endpoint.backlog,
-        "oldest_age_ms": endpoint.oldest_age_ms,
-        "dropped": endpoint.dropped,
-        "last_error": endpoint.last_error,
-    })
-}
-
-fn table(endpoints: Vec<Endpoint>) -> String {
-    let mut table = Table::new(&[
-        left("ENDPOINT"),
-        left("STATE"),
-        right("BACKLOG"),
-        right("OLDEST"),
-        right("DROPPED"),
-        left("LAST ERROR"),
-    ]);
-    for endpoint in endpoints {
-        let state = match (endpoint.is_configured, endpoint.last_error.is_empty()) {
-            (false, _) => "not configured",
-            (true, false) => "failing",
-            (true, true) => "ok",
-        };
-        table.row([
-            endpoint.name,
-            state.to_owned(),
-            endpoint.backlog.to_string(),
-            age(endpoint.oldest_age_ms),
-            endpoint.dropped.to_string(),
-            endpoint.last_error,
-        ]);
-    }
-    table.to_string()
+fn table(endpoints: &[Endpoint]) -> String {
+    Table::of(endpoints)
+        .left("ENDPOINT", |it| &it.name)
+        .left("STATE", |it| {
+            match (it.is_configured, it.last_error.is_empty()) {
+                (false, _) => "not configured",
+                (true, false) => "failing",
+                (true, true) => "ok",
+            }
+        })
+        .right("BACKLOG", |it| it.backlog)
+        .right("OLDEST", |it| age(it.oldest_age_ms))
+        .right("DROPPED", |it| it.dropped)
+        .left("LAST ERROR", |it| &it.last_error)
+        .to_string()
 }

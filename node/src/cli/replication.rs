@@ -6,8 +6,7 @@ use roadstead_proto::rpc::replication::{
     Change, CheckReplicationRequest, Finding, ForgetReplicationRuleRequest,
     ListReplicationRulesRequest, ResumeReplicationRequest, RuleStatus, RunReplicationRequest,
 };
-use roadstead_proto::rpc::state::Comparison;
-use serde_json::{Value, json};
+use serde_json::json;
 use tonic::Streaming;
 
 use super::format::{age, count, size, time};
@@ -15,7 +14,7 @@ use super::prompt::{self, Confirmation};
 use super::remote::{
     CliError, EXIT_CODES, Node, Options, Output, print, print_either, print_event,
 };
-use super::table::{Table, left, right};
+use super::table::Table;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -65,19 +64,13 @@ enum Command {
 pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
     let node = Node::connect(&options).await?;
     let mut client = ReplicationClient::new(node.channel.clone());
-    let failed = |status| node.failed(&status);
     match command {
         Command::Status => {
             let response = client
                 .list_replication_rules(ListReplicationRulesRequest::default())
                 .await;
-            let rules = response.map_err(failed)?.into_inner().rules;
-            let documents: Vec<_> = rules.iter().map(document).collect();
-            print_either(
-                options.output,
-                &json!({ "rules": documents }),
-                &table(rules),
-            )
+            let rules = node.reply(response)?.rules;
+            print_either(options.output, &json!({ "rules": rules }), &table(&rules))
         }
         Command::Run {
             rule, check: true, ..
@@ -86,39 +79,28 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             let findings = client
                 .check_replication(CheckReplicationRequest { rule })
                 .await;
-            print_findings(
-                &node,
-                findings.map_err(failed)?.into_inner(),
-                options.output,
-            )
-            .await
+            print_findings(&node, node.reply(findings)?, options.output).await
         }
         Command::Run { rule, dry_run, .. } => {
             let request = RunReplicationRequest {
                 rule: rule.unwrap_or_default(),
                 dry_run,
             };
-            let changes = client
-                .run_replication(request)
-                .await
-                .map_err(failed)?
-                .into_inner();
+            let changes = node.reply(client.run_replication(request).await)?;
             print_changes(&node, changes, options.output, dry_run).await
         }
         Command::Resume { rule, dry_run, yes } => {
             let request = ResumeReplicationRequest {
                 rule: rule.unwrap_or_default(),
             };
-            let changes = client.explain_replication_resume(request.clone()).await;
-            let changes = changes.map_err(failed)?.into_inner();
+            let changes = node.reply(client.explain_replication_resume(request.clone()).await)?;
             let previewed = print_changes(&node, changes, options.output, true).await;
             if dry_run {
                 return previewed;
             } else if !yes {
                 confirm_resume(previewed.is_ok())?;
             }
-            let response = client.resume_replication(request).await;
-            let resumed = response.map_err(failed)?.into_inner().rules;
+            let resumed = node.reply(client.resume_replication(request).await)?.rules;
             print_resumed(&node, options.output, &resumed).await
         }
         Command::Forget { rule, confirmation } => {
@@ -126,10 +108,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 .ask(&format!("Discard the backlog of {rule}?"))
                 .await?;
             let request = ForgetReplicationRuleRequest { rule: rule.clone() };
-            client
-                .forget_replication_rule(request)
-                .await
-                .map_err(failed)?;
+            node.reply(client.forget_replication_rule(request).await)?;
             print_either(
                 options.output,
                 &json!({ "rule": rule }),
@@ -185,14 +164,8 @@ async fn print_changes(
         .await
         .map_err(|status| node.failed(&status))?
     {
-        let Change {
-            rule,
-            action,
-            target,
-            bytes,
-            error,
-            current_digest,
-        } = change;
+        let (rule, action, target) = (&change.rule, &change.action, &change.target);
+        let (bytes, error, current_digest) = (change.bytes, &change.error, &change.current_digest);
         made += u64::from(matches!(action.as_str(), "copy" | "repair" | "delete"));
         failures += u64::from(action == "fail");
         let detail = match action.as_str() {
@@ -207,10 +180,7 @@ async fn print_changes(
         };
         match output {
             Output::Table => print(&format!("{rule}: {action} {target} {detail}"))?,
-            Output::Json => print_event(&json!({
-                "rule": rule, "action": action, "target": target, "bytes": bytes, "error": error,
-                "current_digest": current_digest,
-            }))?,
+            Output::Json => print_event(&json!(change))?,
         }
     }
     if output == Output::Table {
@@ -250,7 +220,7 @@ async fn print_findings(
             Output::Table => print(&format!("{rule}: {action} {target} ({reason})"))?,
             Output::Json => print_event(&json!({
                 "rule": rule, "action": action, "target": target, "reason": reason,
-                "summary": summary.as_ref().map(comparison),
+                "summary": summary,
             }))?,
         }
         results.extend(summary);
@@ -264,63 +234,22 @@ async fn print_findings(
     }
 }
 
-fn comparison(result: &Comparison) -> Value {
-    json!({
-        "finished_unix_ms": result.finished_unix_ms,
-        "images": result.images,
-        "differences": result.differences,
-        "unchecked": result.unchecked,
-    })
-}
-
-fn document(rule: &RuleStatus) -> Value {
-    json!({
-        "name": rule.name,
-        "is_configured": rule.is_configured,
-        "direction": rule.direction,
-        "url": rule.url,
-        "backlog": rule.backlog,
-        "lag_ms": rule.lag_ms,
-        "last_success_unix_ms": rule.last_success_unix_ms,
-        "last_error": rule.last_error,
-        "waiting": rule.waiting,
-        "awaits_resume": rule.awaits_resume,
-        "warnings": rule.warnings,
-        "comparison": rule.comparison.as_ref().map(comparison),
-    })
-}
-
-fn table(rules: Vec<RuleStatus>) -> String {
-    let mut table = Table::new(&[
-        left("RULE"),
-        left("DIRECTION"),
-        left("REMOTE"),
-        right("BACKLOG"),
-        right("LAG"),
-        left("RECONCILED"),
-        left("LAST ERROR"),
-    ]);
+fn table(rules: &[RuleStatus]) -> String {
+    let table = Table::of(rules)
+        .left("RULE", |it| &it.name)
+        .left("DIRECTION", |it| &it.direction)
+        .left("REMOTE", |it| match it.is_configured {
+            true => it.url.as_str(),
+            false => "not configured",
+        })
+        .right("BACKLOG", |it| it.backlog)
+        .right("LAG", |it| age(it.lag_ms))
+        .left("RECONCILED", |it| time(it.last_success_unix_ms))
+        .left("LAST ERROR", |it| match it.waiting.as_str() {
+            "" => it.last_error.as_str(),
+            waiting => waiting,
+        });
     let warnings = rules.iter().flat_map(|rule| &rule.warnings);
     let warnings = Vec::from_iter(warnings.map(|warning| format!("\nwarning: {warning}")));
-    for rule in rules {
-        let remote = if rule.is_configured {
-            rule.url
-        } else {
-            "not configured".to_owned()
-        };
-        table.row([
-            rule.name,
-            rule.direction,
-            remote,
-            rule.backlog.to_string(),
-            age(rule.lag_ms),
-            time(rule.last_success_unix_ms),
-            if rule.waiting.is_empty() {
-                rule.last_error
-            } else {
-                rule.waiting
-            },
-        ]);
-    }
     table.to_string() + &warnings.concat()
 }

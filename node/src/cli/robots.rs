@@ -11,15 +11,15 @@ use roadstead_proto::rpc::admin::{
     CreateRobotRequest, ListRobotsRequest, OverlapRobotSecretRequest, RenewRequest, Renewal, Robot,
     RobotCredential, RobotGrant, RotateRobotRequest,
 };
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::audit::or_dash;
 use super::format::time;
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
-use super::table::{Table, left};
+use super::table::Table;
 use super::{prompt, write_line};
 use crate::auth::robots::parse_grant;
-use crate::manage::browse::present;
+use crate::config::ROBOT_PREFIX;
 use crate::manage::resources::expiry::overlap_warning;
 use crate::manage::resources::robots::account_name;
 
@@ -103,7 +103,6 @@ pub(super) fn lifetime_ms(text: &str) -> Result<u64, &'static str> {
 pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
     let node = Node::connect(&options).await?;
     let mut client = RobotsClient::new(node.channel.clone());
-    let failed = |status| node.failed(&status);
     match command {
         Command::Create {
             name,
@@ -117,12 +116,16 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 grants,
                 lifetime_ms: expires,
             };
-            let response = client.create_robot(request).await.map_err(failed)?;
-            print_credential(options.output, response.get_ref())
+            let response = node.reply(client.create_robot(request).await)?;
+            print_credential(options.output, &response)
         }
         Command::List => {
-            let (documents, text) = render(&list(&node).await?);
-            print_either(options.output, &json!({ "robots": documents }), &text)
+            let robots = list(&node).await?;
+            print_either(
+                options.output,
+                &json!({ "robots": robots }),
+                &render(&robots),
+            )
         }
         Command::Show { name } => {
             let mut robots = list(&node).await?;
@@ -132,12 +135,9 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 format!("did you mean {}?", robot.name)
             });
             robots.retain(|robot| robot.name == account_name(&name));
-            let (documents, text) = render(&robots);
             let missing = format!("robot account {name} not found; {advice}");
-            let document = documents
-                .first()
-                .ok_or_else(|| CliError::not_found(missing))?;
-            print_either(options.output, document, &text)
+            let robot = robots.first().ok_or_else(|| CliError::not_found(missing))?;
+            print_either(options.output, &json!(robot), &render(&robots))
         }
         Command::Rotate {
             name,
@@ -161,7 +161,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                         .await
                 }
             };
-            print_credential(options.output, response.map_err(failed)?.get_ref())
+            print_credential(options.output, &node.reply(response)?)
         }
         Command::Renew { name, expires } => {
             print_renewal(options.output, renew(&node, name, expires).await?)
@@ -175,8 +175,7 @@ pub(super) async fn renew(
     lifetime_ms: Option<u64>,
 ) -> Result<Renewal, CliError> {
     let mut client = CredentialsClient::new(node.channel.clone());
-    let renewed = client.renew_robot(RenewRequest { name, lifetime_ms }).await;
-    Ok(renewed.map_err(|it| node.failed(&it))?.into_inner())
+    node.reply(client.renew_robot(RenewRequest { name, lifetime_ms }).await)
 }
 
 /// Warns before a rotation ends the overlap of an earlier one, and asks on a terminal.
@@ -202,7 +201,7 @@ pub(super) async fn list(node: &Node) -> Result<Vec<Robot>, CliError> {
         let page = client
             .list_robots(ListRobotsRequest { last, limit: 0 })
             .await;
-        let page = page.map_err(|status| node.failed(&status))?.into_inner();
+        let page = node.reply(page)?;
         robots.extend(page.robots);
         if !page.has_more {
             return Ok(robots);
@@ -252,21 +251,20 @@ fn print_credential(output: Output, credential: &RobotCredential) -> Result<(), 
     )
 }
 
-/// Returns a document for each robot, and a table of all.
-fn render(robots: &[Robot]) -> (Vec<Value>, String) {
-    let mut table = Table::new(
-        &[
-            "NAME",
-            "LOGS IN AS",
-            "GRANTS",
-            "EXPIRES",
-            "LAST USED",
-            "CREATOR",
-            "DESCRIPTION",
-        ]
-        .map(left),
-    );
-    let (mut documents, mut notes) = (Vec::new(), String::new());
+/// Returns a table of the robots, and notes on their secrets.
+fn render(robots: &[Robot]) -> String {
+    let grant = |it: &RobotGrant| format!("{}:{}", it.repository, it.actions.join(","));
+    let table = Table::of(robots)
+        .left("NAME", |it| &it.name)
+        .left("LOGS IN AS", |it| format!("{ROBOT_PREFIX}{}", it.name))
+        .left("GRANTS", |it| {
+            Vec::from_iter(it.grants.iter().map(grant)).join(" ")
+        })
+        .left("EXPIRES", expiry_with_notes)
+        .left("LAST USED", |it| time(it.last_used_unix_ms))
+        .left("CREATOR", |it| or_dash(&it.created_by))
+        .left("DESCRIPTION", |it| &it.description);
+    let mut notes = String::new();
     for robot in robots {
         if robot.previous_expires_at_unix_ms > 0 {
             let used = match robot.previous_last_used_unix_ms {
@@ -282,51 +280,19 @@ fn render(robots: &[Robot]) -> (Vec<Value>, String) {
         if !robot.login.is_empty() {
             notes += &format!("\n{} also logs in as {}.", robot.name, robot.login);
         }
-        let grants: Vec<_> = robot
-            .grants
-            .iter()
-            .map(|it| format!("{}:{}", it.repository, it.actions.join(",")))
-            .collect();
-        let note = match (robot.is_disabled, robot.is_expired) {
-            (true, _) => " (disabled)",
-            (false, true) => " (expired)",
-            (false, false) => "",
-        };
-        table.row([
-            robot.name.clone(),
-            format!("{}{}", crate::config::ROBOT_PREFIX, robot.name),
-            grants.join(" "),
-            expiry(robot.expires_at_unix_ms)
-                + note
-                + if robot.is_imported {
-                    " (imported secret)"
-                } else {
-                    ""
-                },
-            time(robot.last_used_unix_ms),
-            or_dash(&robot.created_by),
-            robot.description.clone(),
-        ]);
-        let grants = robot
-            .grants
-            .iter()
-            .map(|it| json!({ "repository": it.repository, "actions": it.actions }));
-        documents.push(json!({
-            "name": robot.name,
-            "description": robot.description,
-            "grants": grants.collect::<Vec<_>>(),
-            "created_at_unix_ms": robot.created_at_unix_ms,
-            "expires_at_unix_ms": robot.expires_at_unix_ms,
-            "is_expired": robot.is_expired,
-            "is_disabled": robot.is_disabled,
-            "is_imported": robot.is_imported,
-            "login": (!robot.login.is_empty()).then_some(&robot.login),
-            "previous_expires_at_unix_ms": present(robot.previous_expires_at_unix_ms),
-            "previous_last_used_unix_ms": present(robot.previous_last_used_unix_ms),
-            "last_used_unix_ms": (robot.last_used_unix_ms > 0).then_some(robot.last_used_unix_ms),
-            "created_by": (!robot.created_by.is_empty()).then_some(&robot.created_by),
-            "rotated_by": (!robot.rotated_by.is_empty()).then_some(&robot.rotated_by),
-        }));
     }
-    (documents, format!("{table}{notes}"))
+    format!("{table}{notes}")
+}
+
+fn expiry_with_notes(robot: &Robot) -> String {
+    let note = match (robot.is_disabled, robot.is_expired) {
+        (true, _) => " (disabled)",
+        (false, true) => " (expired)",
+        (false, false) => "",
+    };
+    let origin = match robot.is_imported {
+        true => " (imported secret)",
+        false => "",
+    };
+    expiry(robot.expires_at_unix_ms) + note + origin
 }

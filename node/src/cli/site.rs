@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use roadstead_cluster::unix_ms;
 use roadstead_proto::rpc::sites::sites_client::SitesClient;
 use roadstead_proto::rpc::sites::{
-    GetSiteStatusRequest, PromoteSiteRequest, Site, SiteStatus, UnpairSiteRequest,
+    GetSiteStatusRequest, PromoteSiteRequest, SiteStatus, UnpairSiteRequest,
 };
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -17,7 +17,7 @@ use super::format::age;
 use super::limits::{SITE_PATIENCE, SITE_POLL_INTERVAL};
 use super::prompt::Confirmation;
 use super::remote::{Channel, CliError, EXIT_CODES, Node, Options, Output, print_either};
-use super::table::{Table, left, right};
+use super::table::Table;
 use super::{print_note, print_warning};
 
 #[derive(Debug, Args)]
@@ -68,8 +68,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
         Command::Promote { force } => promote(&node, output, force).await,
         Command::Unpair { confirmation } => {
             confirmation.ask("End the pair?").await?;
-            let ended = client(&node).unpair_site(UnpairSiteRequest {}).await;
-            let ended = ended.map_err(|status| node.failed(&status))?.into_inner();
+            let ended = node.reply(client(&node).unpair_site(UnpairSiteRequest {}).await)?;
             let other = &ended.other_name;
             if !ended.error.is_empty() {
                 let error = &ended.error;
@@ -95,8 +94,7 @@ fn client(node: &Node) -> SitesClient<Channel> {
 }
 
 async fn status(node: &Node) -> Result<SiteStatus, CliError> {
-    let status = client(node).get_site_status(GetSiteStatusRequest {}).await;
-    Ok(status.map_err(|status| node.failed(&status))?.into_inner())
+    node.reply(client(node).get_site_status(GetSiteStatusRequest {}).await)
 }
 
 /// Returns whether a node's site is paired. A node of an earlier release is not.
@@ -164,17 +162,8 @@ async fn promote(node: &Node, output: Output, force: bool) -> Result<(), CliErro
 }
 
 fn document(status: &SiteStatus) -> Value {
-    let site = |site: &Site| {
-        json!({
-            "name": site.name,
-            "role": site.role,
-            "term": site.term,
-            "images_as_of_unix_ms": site.images_as_of_unix_ms,
-            "accounts_as_of_unix_ms": site.accounts_as_of_unix_ms,
-        })
-    };
     json!({
-        "sites": Vec::from_iter(status.sites.iter().map(site)),
+        "sites": status.sites,
         "rule": status.rule,
         "heard_at_unix_ms": status.heard_at_unix_ms,
         "problems": status.problems,
@@ -190,27 +179,17 @@ fn describe(status: &SiteStatus) -> String {
         0 => otherwise.to_owned(),
         then => age(unix_ms().saturating_sub(then)),
     };
-    let mut table = Table::new(&[
-        left("SITE"),
-        left("ROLE"),
-        right("TERM"),
-        left("IMAGES AS OF"),
-        left("ACCOUNTS AS OF"),
-    ]);
-    for site in &status.sites {
-        let accounts = if site.role == "primary" {
-            "-"
-        } else {
-            "unknown"
-        };
-        table.row([
-            site.name.clone(),
-            site.role.clone(),
-            site.term.to_string(),
-            as_of(site.images_as_of_unix_ms, "copying"),
-            as_of(site.accounts_as_of_unix_ms, accounts),
-        ]);
-    }
+    let table = Table::of(&status.sites)
+        .left("SITE", |it| &it.name)
+        .left("ROLE", |it| &it.role)
+        .right("TERM", |it| it.term)
+        .left("IMAGES AS OF", |it| {
+            as_of(it.images_as_of_unix_ms, "copying")
+        })
+        .left("ACCOUNTS AS OF", |it| {
+            let otherwise = if it.role == "primary" { "-" } else { "unknown" };
+            as_of(it.accounts_as_of_unix_ms, otherwise)
+        });
     let mut text = table.to_string().trim_end().to_owned();
     for (label, lines) in [("problem", &status.problems), ("note", &status.notes)] {
         text.extend(lines.iter().map(|line| format!("\n{label}: {line}")));

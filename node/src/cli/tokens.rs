@@ -16,7 +16,7 @@ use super::format::time;
 use super::prompt::Confirmation;
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::robots::grant;
-use super::table::{Table, left};
+use super::table::Table;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -63,9 +63,9 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
         Command::List => {
             let mut client = UsersClient::new(node.channel.clone());
             let user = client.get_user(GetUserRequest { name }).await;
-            let tokens = user.map_err(|it| node.failed(&it))?.into_inner().tokens;
+            let tokens = node.reply(user)?.tokens;
             let document = json!({ "tokens": documents(&tokens) });
-            print_either(options.output, &document, &table(&tokens).to_string())
+            print_either(options.output, &document, &table(&tokens))
         }
         Command::Create {
             description,
@@ -78,8 +78,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 limits: grants,
             };
             let mut client = CredentialsClient::new(node.channel.clone());
-            let created = client.create_token(request).await;
-            let secret = created.map_err(|it| node.failed(&it))?.into_inner().secret;
+            let secret = node.reply(client.create_token(request).await)?.secret;
             let mut fields = Table::of_fields();
             fields.field("username", "token");
             fields.field("secret", &secret);
@@ -113,46 +112,23 @@ pub(super) async fn revoke(
         only_this_name: true,
     };
     let mut client = UsersClient::new(node.channel.clone());
-    let revoked = client.revoke_user_credentials(request).await;
-    revoked.map_err(|status| node.failed(&status))?;
+    node.reply(client.revoke_user_credentials(request).await)?;
     print_either(output, &document, &text)
 }
 
 pub(super) fn documents(tokens: &[PersonalToken]) -> Value {
-    let documents = tokens.iter().map(|token| {
-        json!({
-            "id": token.id,
-            "description": token.description,
-            "created_at_unix_ms": token.created_at_unix_ms,
-            "expires_at_unix_ms": token.expires_at_unix_ms,
-            "is_expired": token.is_expired,
-            "last_used_unix_ms": (token.last_used_unix_ms > 0).then_some(token.last_used_unix_ms),
-            "limits": token.limits,
-        })
-    });
-    documents.collect()
+    json!(tokens)
 }
 
-pub(super) fn table(tokens: &[PersonalToken]) -> Table {
-    let columns = [
-        "TOKEN",
-        "CREATED",
-        "EXPIRES",
-        "LAST USED",
-        "LIMITS",
-        "DESCRIPTION",
-    ];
-    let mut table = Table::new(&columns.map(left));
-    for token in tokens {
-        let note = if token.is_expired { " (expired)" } else { "" };
-        table.row([
-            token.id.clone(),
-            time(token.created_at_unix_ms),
-            time(token.expires_at_unix_ms) + note,
-            time(token.last_used_unix_ms),
-            or_dash(&token.limits.join(" ")),
-            token.description.clone(),
-        ]);
-    }
-    table
+pub(super) fn table(tokens: &[PersonalToken]) -> String {
+    Table::of(tokens)
+        .left("TOKEN", |it| &it.id)
+        .left("CREATED", |it| time(it.created_at_unix_ms))
+        .left("EXPIRES", |it| {
+            time(it.expires_at_unix_ms) + if it.is_expired { " (expired)" } else { "" }
+        })
+        .left("LAST USED", |it| time(it.last_used_unix_ms))
+        .left("LIMITS", |it| or_dash(&it.limits.join(" ")))
+        .left("DESCRIPTION", |it| &it.description)
+        .to_string()
 }

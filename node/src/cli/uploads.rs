@@ -2,13 +2,13 @@
 
 use clap::{Args, Subcommand};
 use roadstead_proto::rpc::admin::{CancelUploadRequest, ListUploadsRequest, Upload, UploadPage};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::format::{age, size, time};
 use super::prompt::Confirmation;
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::repositories::{Page, print_page};
-use super::table::{Table, left, right};
+use super::table::Table;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -63,52 +63,24 @@ async fn list(mut node: Node, output: Output, page: Page) -> Result<(), CliError
     let page = UploadPage { uploads, has_more };
     let last = page.uploads.last().filter(|_| page.has_more);
     let last = last.map(|last| last.id.as_str());
-    print_page(output, &page_json(&page), &page_table(&page), last)
-}
-
-fn page_json(page: &UploadPage) -> Value {
-    let uploads = page.uploads.iter().map(|upload| {
-        json!({
-            "id": upload.id,
-            "repository": upload.repository,
-            "offset": upload.offset,
-            "started_at_unix_ms": upload.started_at_unix_ms,
-            "idle_ms": upload.idle_ms,
-            "owner_node": upload.owner_node,
-        })
-    });
-    json!({
-        "uploads": uploads.collect::<Vec<_>>(),
-        "has_more": page.has_more,
-    })
+    print_page(output, &json!(page), &page_table(&page), last)
 }
 
 fn page_table(page: &UploadPage) -> String {
-    let mut table = Table::new(&[
-        left("ID"),
-        left("REPOSITORY"),
-        right("RECEIVED"),
-        left("STARTED"),
-        right("IDLE"),
-        right("NODE"),
-    ]);
-    for upload in &page.uploads {
-        table.row([
-            upload.id.clone(),
-            upload.repository.clone(),
-            size(upload.offset),
-            time(upload.started_at_unix_ms),
-            age(upload.idle_ms),
-            upload.owner_node.to_string(),
-        ]);
-    }
-    table.to_string()
+    Table::of(&page.uploads)
+        .left("ID", |it| &it.id)
+        .left("REPOSITORY", |it| &it.repository)
+        .right("RECEIVED", |it| size(it.offset))
+        .left("STARTED", |it| time(it.started_at_unix_ms))
+        .right("IDLE", |it| age(it.idle_ms))
+        .right("NODE", |it| it.owner_node)
+        .to_string()
 }
 
 async fn cancel(mut node: Node, output: Output, id: String) -> Result<(), CliError> {
     let request = CancelUploadRequest { id: id.clone() };
     let response = node.client.cancel_upload(request).await;
-    response.map_err(|error| node.failed(&error))?;
+    node.reply(response)?;
     let document = json!({ "id": id, "is_cancelled": true });
     print_either(output, &document, &format!("cancelled upload {id}"))
 }
@@ -137,7 +109,7 @@ mod tests {
             2f0c1f2e  library/alpine  5.00 MiB  2026-11-22 16:30:11 UTC  1m 1s     1
         "#]]
         .assert_eq(&page_table(&page));
-        let document = page_json(&page);
+        let document = json!(page);
         assert_eq!(document["uploads"][0]["offset"], 5 << 20);
         assert_eq!(document["has_more"], false);
     }

@@ -44,7 +44,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         discard_unknown: arguments.discard_unknown,
     };
     let response = node.client.verify(request).await;
-    let mut events = response.map_err(|error| node.failed(&error))?.into_inner();
+    let mut events = node.reply(response)?;
     let spinner = progress::spinner(output);
     let mut report = None;
     let ended = loop {
@@ -146,23 +146,10 @@ fn finding_text(finding: &Finding) -> String {
 }
 
 fn report_json(report: &VerifyReport) -> Value {
-    json!({ "report": {
-        "blobs": report.blobs,
-        "bytes": report.bytes,
-        "objects": report.objects,
-        "missing": report.missing,
-        "wrong_size": report.wrong_size,
-        "wrong_hash": report.wrong_hash,
-        "unreadable": report.unreadable,
-        "orphans": report.orphans,
-        "marked_now": report.marked_now,
-        "marked_before": report.marked_before,
-        "incomplete": report.incomplete,
-        "sparse": report.sparse,
-        "is_archive_damaged": report.is_archive_damaged,
-        "is_intact": is_intact(report),
-        "is_clean": is_clean(report),
-    }})
+    let mut document = json!(report);
+    document["is_intact"] = is_intact(report).into();
+    document["is_clean"] = is_clean(report).into();
+    json!({ "report": document })
 }
 
 fn report_table(report: &VerifyReport, is_hashed: bool) -> String {
