@@ -16,9 +16,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::limits::{
-    READ_PART_BYTES, READ_PART_BYTES_FIRST, READ_PART_CHUNKS_MAX, READ_PARTS_AHEAD_MAX,
-};
+use crate::limits::{READ_PART_BYTES_FIRST, READ_PART_CHUNKS_MAX, READ_PARTS_AHEAD_MAX};
 
 type Chunks<S> = BoxStream<'static, Result<Bytes, <S as Source>::Error>>;
 
@@ -26,6 +24,12 @@ type Chunks<S> = BoxStream<'static, Result<Bytes, <S as Source>::Error>>;
 pub trait Source: Send + 'static {
     /// The failure of a part, which ends the download.
     type Error: Send + 'static;
+
+    /// The size of a part that is read ahead.
+    const PART_BYTES: u64;
+
+    /// The bytes that may be read ahead for each byte that was consumed.
+    const GROWTH: u64;
 
     /// Streams exactly the bytes of a part, or fails. Sends nothing until it is polled.
     fn read(&self, part: Range<u64>) -> Chunks<Self>;
@@ -102,16 +106,16 @@ impl<S: Source> Parts<S> {
         let consumed = self.position - self.start;
         // containerd requests each chunk with `Range: bytes=N-`, and disconnects after the chunk.
         let earned = if self.start == 0 {
-            consumed.saturating_mul(2)
+            consumed.saturating_mul(S::GROWTH)
         } else {
             consumed / 8
         };
-        earned.min(READ_PARTS_AHEAD_MAX * READ_PART_BYTES)
+        earned.min(READ_PARTS_AHEAD_MAX * S::PART_BYTES)
     }
 
     /// Removes at most `bytes` from the start of `later`, and returns them.
     fn take(&mut self, bytes: u64) -> Range<u64> {
-        let bytes = bytes.min(2 * READ_PART_BYTES);
+        let bytes = bytes.min(2 * S::PART_BYTES);
         let part = self.later.start..self.later.end.min(self.later.start + bytes);
         self.later.start = part.end;
         part
@@ -122,12 +126,12 @@ impl<S: Source> Parts<S> {
         if self.waited * 10 < self.opened.elapsed() {
             return;
         }
-        let parts_max = self.allowance() / READ_PART_BYTES;
+        let parts_max = self.allowance() / S::PART_BYTES;
         while !self.later.is_empty() && (self.ahead.len() as u64) < parts_max {
-            let Some(memory) = self.source.reserve(READ_PART_BYTES) else {
+            let Some(memory) = self.source.reserve(S::PART_BYTES) else {
                 return;
             };
-            let part = self.take(READ_PART_BYTES);
+            let part = self.take(S::PART_BYTES);
             let chunks = prefetch(&self.source, part, memory);
             self.ahead.push_back((chunks, self.later.start));
         }

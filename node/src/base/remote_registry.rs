@@ -158,6 +158,8 @@ pub(crate) struct Client {
     memory: Arc<Memory>,
     /// Whether requests have [`sites::STORED`].
     reads_stored: bool,
+    /// Whether its caller limits the bandwidth, which reading ahead would exceed.
+    is_limited: bool,
     dependency: Option<Arc<Dependency>>,
 }
 
@@ -220,6 +222,14 @@ impl Client {
         }
     }
 
+    /// Returns a client that downloads each blob on one connection, no faster than it is read.
+    pub(crate) fn limited(&self) -> Self {
+        Self {
+            is_limited: true,
+            ..self.clone()
+        }
+    }
+
     /// Like [`Self::new`], for a registry that compares the whole user agent.
     pub(crate) fn with_agent(remote: &Remote, agent: &str) -> Result<Self, String> {
         // With HTTP/2, one slow transfer would use up the window that all of them share.
@@ -233,6 +243,7 @@ impl Client {
             http,
             base: remote.url.clone(),
             reads_stored: false,
+            is_limited: false,
             dependency: None,
             memory: Arc::new(Memory {
                 manifests_resume: Mutex::new(Instant::now()),

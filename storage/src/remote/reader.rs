@@ -19,8 +19,9 @@ use super::{Download, Reads};
 use crate::backoff::Backoff;
 use crate::error::{Cause, Error, Result};
 use crate::limits::{
-    READ_CHUNK_BYTES, READ_PART_BYTES_FIRST, SINGLE_READ_BYTES_MAX, STORE_BACKOFF_FIRST,
-    STORE_BACKOFF_MAX, STORE_READ_TIME, STORE_REREADS_MAX, UNREADABLE_TEST_BYTES,
+    READ_CHUNK_BYTES, READ_PART_BYTES, READ_PART_BYTES_FIRST, SINGLE_READ_BYTES_MAX,
+    STORE_BACKOFF_FIRST, STORE_BACKOFF_MAX, STORE_READ_TIME, STORE_REREADS_MAX,
+    UNREADABLE_TEST_BYTES,
 };
 use crate::parts::{Budget, joined};
 use crate::path::ObjectKey;
@@ -95,6 +96,8 @@ struct Object {
 
 impl Source for Object {
     type Error = Error;
+    const PART_BYTES: u64 = READ_PART_BYTES;
+    const GROWTH: u64 = 2;
 
     fn read(&self, part: Range<u64>) -> BoxStream<'static, Result<Bytes>> {
         self.reading(part).chunks()

@@ -125,12 +125,12 @@ def test_upstream(world, rng):
     return None
 
 
-@operation("cache", weight=0.3)
+@operation("cache", weight=0.2)
 def fetch_in_parts(world, rng):
     """A layer that is fetched on several connections arrives whole, even if some of them end early."""
     site, tag = rng.choice(world.sites), rng.choice(MOVING_TAGS)
-    publish(world, tag, world.ledger.images.image(rng, size=33 << 20))
-    with world.upstream.front.cutting(rng.choice((None, 9 << 20))):
+    publish(world, tag, world.ledger.images.image(rng, size=65 << 20))
+    with world.upstream.front.cutting(rng.choice((None, 20 << 20))):
         fetch(world, site, tag)
 
 

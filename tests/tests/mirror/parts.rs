@@ -12,20 +12,15 @@ use super::scripted::{Reply, Request, Scripted};
 use super::transfers::push_large;
 
 const MIB: usize = 1 << 20;
-const SIZE: usize = 32 * MIB + 1;
+const SIZE: usize = 80 * MIB + 1;
 
-static BLOB: LazyLock<Vec<u8>> = LazyLock::new(|| random(1, SIZE));
+static BLOB: LazyLock<Vec<u8>> = LazyLock::new(|| random(1, 1_000_003).repeat(84)[..SIZE].to_vec());
 
 /// The first and last offset that a request asks for.
 fn range(request: &Request) -> Option<(usize, usize)> {
     let text = request.headers.get("range")?.strip_prefix("bytes=")?;
     let (first, last) = text.split_once('-')?;
     Some((first.parse().ok()?, last.parse().ok()?))
-}
-
-/// Whether a request is for a part before the last one, which a resumed download never is.
-fn is_inner_part(request: &Request) -> bool {
-    range(request).is_some_and(|(_, last)| last < SIZE - 1)
 }
 
 fn with_ranges(request: &Request) -> Reply {
@@ -47,6 +42,8 @@ fn server(script: impl Fn(&Request) -> Reply + Send + Sync + 'static) -> Scripte
 fn cached(upstream: &Scripted) -> Vec<Request> {
     let cache = cache_of(&upstream.url(), "");
     let response = cache.repository("app").get_blob(&digest(&BLOB));
+    // Otherwise a cache below this one would make it fetch each part a second time.
+    assert!(!response.headers.contains_key("accept-ranges"));
     assert!(response.expect(200).body == *BLOB);
     upstream.requests("GET /v2/app/blobs/")
 }
@@ -60,8 +57,8 @@ fn parts_come_from_the_redirect_target_and_cost_the_registry_one_request() {
     let requests = store.requests("GET /signed?for=once");
     let mut parts = Vec::from_iter(requests.iter().filter_map(range));
     parts.sort_unstable();
-    assert!(parts.len() >= 4, "{parts:?}");
-    let end = parts.iter().fold(8 * MIB, |next, (first, last)| {
+    assert!((3..=6).contains(&parts.len()), "{parts:?}");
+    let end = parts.iter().fold(0, |next, (first, last)| {
         assert_eq!(*first, next, "{parts:?}");
         last + 1
     });
@@ -78,44 +75,37 @@ fn an_upstream_without_ranges_or_with_a_rate_limit_gets_one_request() {
 }
 
 #[test]
-fn a_download_continues_on_one_connection_when_a_part_fails() {
+fn the_first_response_completes_a_download_whose_parts_fail() {
     let mut short = Reply::ok("x").with("content-range", format!("bytes 0-0/{SIZE}"));
     short.status = 206;
-    for failure in [
-        Reply::ok(BLOB.clone()),
-        Reply::status(429).with("retry-after", 1),
-        Reply::status(503),
-        Reply::status(0),
-        short,
+    for (from, failure) in [
+        (0, Reply::ok(BLOB.clone())),
+        (0, short),
+        (16 * MIB, Reply::status(429)),
+        (SIZE - 1, Reply::status(0)),
     ] {
-        let upstream = server(move |request| match is_inner_part(request) {
-            true => failure.clone(),
-            false => with_ranges(request),
+        let upstream = server(move |request| match range(request) {
+            Some((_, last)) if last >= from => failure.clone(),
+            _ => with_ranges(request),
         });
         let requests = cached(&upstream);
-        let mut ranges = requests.iter().filter_map(range);
-        assert!(ranges.any(|it| it == (8 * MIB, SIZE - 1)));
+        assert_eq!(requests.iter().filter(|it| range(it).is_none()).count(), 1);
     }
 }
 
 #[test]
-fn a_pull_rule_downloads_parts_and_a_cache_that_is_still_fetching_offers_none() {
+fn a_pull_rule_downloads_parts_unless_it_limits_its_bandwidth() {
     let source = site();
-    let image = push_large(&source.repository("app"), 1, SIZE);
-    let address = source.address();
-    let link = server(move |request| forward(&address, request));
-    let rule = json!({ "manual": true, "repositories": ["app"] });
-    let target = replicating("pull", &link.url(), rule);
-    run_cli(&target, &["replication", "run"]).expect_exit(0);
-    pull(&target.repository("app"), &image);
-    assert!(
-        link.requests("GET /v2/app/blobs/")
-            .iter()
-            .any(is_inner_part)
-    );
-
-    let upstream = server(with_ranges);
-    let cache = cache_of(&upstream.url(), "");
-    let fetching = cache.repository("app").get_blob(&digest(&BLOB)).expect(200);
-    assert!(!fetching.headers.contains_key("accept-ranges"));
+    let image = push_large(&source.repository("app"), 1, 64 * MIB);
+    for (mut rule, has_parts) in [(json!({}), true), (json!({ "bandwidth": "1GiB" }), false)] {
+        let address = source.address();
+        let link = server(move |request| forward(&address, request));
+        (rule["manual"], rule["repositories"]) = (json!(true), json!(["app"]));
+        let target = replicating("pull", &link.url(), rule);
+        run_cli(&target, &["replication", "run"]).expect_exit(0);
+        pull(&target.repository("app"), &image);
+        let requests = link.requests("GET /v2/app/blobs/");
+        let mut ranges = requests.iter().filter_map(range);
+        assert_eq!(ranges.any(|(first, _)| first > 0), has_parts);
+    }
 }

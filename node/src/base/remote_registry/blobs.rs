@@ -8,7 +8,9 @@ use reqwest::{Method, Response, StatusCode};
 use roadstead_proto::{Digest, RepositoryName};
 use tokio::time::{sleep, timeout};
 
-use super::limits::{RESPONSE_TIMEOUT, RESUMES_MAX, RETRIES, UNSIZED_BYTES_MAX, retry_delay};
+use super::limits::{
+    REPEATED_BYTES_MAX, RESPONSE_TIMEOUT, RESUMES_MAX, RETRIES, UNSIZED_BYTES_MAX, retry_delay,
+};
 use super::parts::{Chunks, whole};
 use super::response::header;
 use super::transport::Call;
@@ -131,8 +133,10 @@ impl Client {
                 stated.filter(|size| *size > 0).or(declared)
             }
         };
-        let body = self.in_parts(&call, response);
-        Ok(self.download(call, body, 0, size))
+        Ok(match self.in_parts(&call, &response) {
+            Some(parts) => self.download(call, parts, Some(response), 0, size),
+            None => self.download(call, whole(response), None, 0, size),
+        })
     }
 
     /// A part of a blob, which must not be empty. `None` if the registry ignores `Range`.
@@ -147,15 +151,24 @@ impl Client {
         let response = self.send(&call).await?;
         let is_partial = response.status() == StatusCode::PARTIAL_CONTENT
             && first_offset(&response) == Some(range.start);
-        Ok(is_partial.then(|| self.download(call, whole(response), range.start, Some(range.end))))
+        Ok(is_partial
+            .then(|| self.download(call, whole(response), None, range.start, Some(range.end))))
     }
 
     /// `body` must start at the offset `start`.
-    fn download(&self, call: Call, body: Chunks, start: u64, end: Option<u64>) -> Download {
+    fn download(
+        &self,
+        call: Call,
+        body: Chunks,
+        spare: Option<Response>,
+        start: u64,
+        end: Option<u64>,
+    ) -> Download {
         let transfer = Transfer {
             client: self.clone(),
             call,
             body,
+            spare,
             position: start,
             delivered: start,
             end,
@@ -179,6 +192,8 @@ struct Transfer {
     /// Addressed to the registry, because a signed URL that it redirected to may have expired.
     call: Call,
     body: Chunks,
+    /// The unread response with the whole blob, while `body` has its parts.
+    spare: Option<Response>,
     /// The offset of the body's next byte. It is behind `delivered` if `Range` was ignored.
     position: u64,
     /// The offset of the first byte that was not delivered yet.
@@ -200,11 +215,11 @@ impl Transfer {
                 Ok(None) if self.end.is_none() => return Ok(None),
                 Ok(None) => {
                     let error = Error::Network("the response ended early".to_owned());
-                    self.resume(error).await?;
+                    self.recover(error).await?;
                     continue;
                 }
                 Err(error) => {
-                    self.resume(error).await?;
+                    self.recover(error).await?;
                     continue;
                 }
             };
@@ -224,18 +239,25 @@ impl Transfer {
         }
     }
 
+    /// Continues on one connection after `error`.
+    async fn recover(&mut self, error: Error) -> Result<(), Error> {
+        // Closes the connections of all parts, which may be what the registry objects to.
+        self.body = stream::empty().boxed();
+        let Some(spare) = self.spare.take() else {
+            return self.resume(error).await;
+        };
+        if self.delivered <= REPEATED_BYTES_MAX || self.resume(error).await.is_err() {
+            (self.body, self.position) = (whole(spare), 0);
+        }
+        Ok(())
+    }
+
     /// Requests the remaining bytes, or returns `error` if that makes no progress.
     async fn resume(&mut self, error: Error) -> Result<(), Error> {
         if self.failures > RETRIES || self.resumes == RESUMES_MAX {
             return Err(error);
         }
-        // Closes the connections of all parts, which may be what the registry objects to.
-        self.body = stream::empty().boxed();
-        let delay = match error {
-            Error::Throttled(pause) => pause.min(RESPONSE_TIMEOUT),
-            _ => retry_delay(self.failures),
-        };
-        sleep(delay).await;
+        sleep(retry_delay(self.failures)).await;
         (self.failures, self.resumes) = (self.failures + 1, self.resumes + 1);
         self.call.headers = range_header(self.delivered, self.end);
         let response = match self.client.send(&self.call).await {

@@ -66,18 +66,20 @@ pub(super) const LIST_BYTES_MAX: usize = 32 << 20;
 /// Bytes in a blob whose size neither the registry nor a manifest states.
 pub(super) const UNSIZED_BYTES_MAX: u64 = 16 << 30;
 
-/// The smallest blob that is downloaded in parts. What is in transit on the first connection when it
-/// is closed arrives twice, which would outweigh the gain for a smaller one.
-pub(super) const PARTED_BYTES_MIN: u64 = 32 << 20;
+/// The size of a part of a download. Each costs a request, which a registry may count.
+pub(super) const PART_BYTES: u64 = 16 << 20;
 
-/// Bytes of such a blob that are read from the first response, while further connections open.
-pub(super) const FIRST_PART_BYTES: u64 = 8 << 20;
+/// The smallest blob that is downloaded in parts.
+pub(super) const PARTED_BYTES_MIN: u64 = 4 * PART_BYTES;
 
 /// Bytes that all downloads together read ahead.
-pub(super) const READ_AHEAD_BYTES_MAX: usize = 96 << 20;
+pub(super) const READ_AHEAD_BYTES_MAX: usize = 128 << 20;
 
 /// How long each blob is downloaded on one connection after the request for a part has failed.
-pub(super) const PARTS_PAUSE: Duration = Duration::from_mins(10);
+pub(super) const PARTS_PAUSE: Duration = Duration::from_hours(1);
+
+/// After a part has failed, this many bytes are rather received again than requested anew.
+pub(super) const REPEATED_BYTES_MAX: u64 = 4 * PART_BYTES;
 
 /// Pages of a list.
 pub(super) const PAGES_MAX: usize = 5_000;

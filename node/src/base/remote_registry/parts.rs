@@ -2,7 +2,7 @@
 //!
 //! The requests for parts go to where the first response came from, which is usually a CDN. They are
 //! never repeated, and their failure says nothing about the registry: the download then continues on
-//! one connection.
+//! one connection. The first response stays open for that, because it may be all that still works.
 
 use std::ops::Range;
 
@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::blobs::{first_offset, range_header};
-use super::limits::{FIRST_PART_BYTES, PARTED_BYTES_MIN, PARTS_PAUSE, READ_AHEAD_BYTES_MAX};
+use super::limits::{PART_BYTES, PARTED_BYTES_MIN, PARTS_PAUSE, READ_AHEAD_BYTES_MAX};
 use super::transport::Call;
 use super::{Client, Error};
 use crate::base::mutex::lock;
@@ -38,35 +38,23 @@ fn invites_parts(headers: &HeaderMap) -> bool {
 }
 
 impl Client {
-    /// Streams the blob that `response` carries, in parts if that is likely to be faster.
-    pub(super) fn in_parts(&self, call: &Call, response: Response) -> Chunks {
-        let size = response.content_length().unwrap_or(0);
-        if size < PARTED_BYTES_MIN
+    /// Streams the blob that `response` carries in parts, if that is likely to be faster.
+    pub(super) fn in_parts(&self, call: &Call, response: &Response) -> Option<Chunks> {
+        let size = response.content_length()?;
+        if self.is_limited
+            || size < PARTED_BYTES_MIN
             || !invites_parts(response.headers())
             || Instant::now() < *lock(&self.memory.parts_resume)
         {
-            return whole(response);
+            return None;
         }
         let mut call = call.with_method(Method::GET);
         call.url = response.url().clone();
         let client = self.clone();
-        let first = stream::try_unfold((response, FIRST_PART_BYTES), first_part).boxed();
-        read_ahead::chunks(Parts { client, call }, 0, first, FIRST_PART_BYTES..size)
+        let parts = Parts { client, call };
+        let first = parts.read(0..PART_BYTES);
+        Some(read_ahead::chunks(parts, 0, first, PART_BYTES..size))
     }
-}
-
-/// Takes the next of the `left` bytes from a response, and closes it after the last.
-async fn first_part(
-    (mut response, left): (Response, u64),
-) -> Result<Option<(Bytes, (Response, u64))>, Error> {
-    if left == 0 {
-        return Ok(None);
-    }
-    Ok(response.chunk().await?.map(|mut chunk| {
-        chunk.truncate(left as usize);
-        let left = left - chunk.len() as u64;
-        (chunk, (response, left))
-    }))
 }
 
 struct Parts {
@@ -76,6 +64,8 @@ struct Parts {
 
 impl Source for Parts {
     type Error = Error;
+    const PART_BYTES: u64 = PART_BYTES;
+    const GROWTH: u64 = 16;
 
     fn read(&self, part: Range<u64>) -> Chunks {
         let (client, mut call) = (self.client.clone(), self.call.with_method(Method::GET));
@@ -92,6 +82,8 @@ impl Source for Parts {
                 Ok(_) => Error::invalid("it returned the wrong range"),
                 Err(error) => error,
             };
+            let registry = client.base.origin().ascii_serialization();
+            tracing::info!(registry, %error, "a range of a blob failed; using one connection");
             *lock(&client.memory.parts_resume) = Instant::now() + PARTS_PAUSE;
             Err(error)
         };

@@ -28,6 +28,10 @@ pub(crate) struct Rule {
 
 impl Rule {
     pub(super) fn new(config: &ReplicationRule, local: Local, remote: Arc<Client>) -> Self {
+        let remote = match config.bandwidth {
+            Some(_) => Arc::new(remote.limited()),
+            None => remote,
+        };
         Self {
             config: config.clone(),
             version: local.version.clone(),
