@@ -239,9 +239,15 @@ pub(crate) const WRITEBACK_BYTES: u64 = 4 << 20;
 /// many bytes are copied to a new key.
 pub(crate) const SEALED_FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Bytes at the start of a file that are written through the page cache. For a smaller blob, new
-/// buffers would cost as much as the pages.
-pub(crate) const DIRECT_AFTER_BYTES: u64 = 2 << 20;
+/// Bytes at the start of a file that are written through the page cache. For a smaller blob,
+/// waiting for the disk would cost more than the pages.
+pub(crate) const DIRECT_AFTER_BYTES: u64 = BATCH_BYTES as u64;
+
+/// The length of a direct write is a multiple of this many bytes, which suits most disks.
+pub(crate) const DIRECT_BLOCK_BYTES: usize = 4096;
+
+/// Buffers for direct writes that are kept while no upload uses them.
+pub(crate) const DIRECT_UNUSED_MAX: usize = 4;
 
 /// Bytes per direct write. Each write waits for the disk, so a smaller one would limit throughput.
 pub(crate) const DIRECT_BATCH_BYTES: usize = 2 << 20;

@@ -15,7 +15,9 @@ use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl, statfs};
 use rustix::io::Errno;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::limits::{DIRECT_BATCH_BYTES, DIRECT_UPLOADS_MAX};
+use crate::limits::{
+    DIRECT_BATCH_BYTES, DIRECT_BLOCK_BYTES, DIRECT_UNUSED_MAX, DIRECT_UPLOADS_MAX,
+};
 use crate::mutex::lock;
 
 /// The `statfs` types of ext4 and XFS. On network and FUSE file systems, each direct write would
@@ -29,11 +31,13 @@ pub(super) fn permits(root: &Path) -> Semaphore {
     Semaphore::new(if is_suitable { DIRECT_UPLOADS_MAX } else { 0 })
 }
 
+/// Memory for the next buffers, because the kernel would clear every page of new ones. Poisoning is
+/// harmless: every change is a single step.
+static UNUSED: Mutex<Vec<MmapMut>> = Mutex::new(Vec::new());
+
 /// The buffers of one upload: one is filled while the other is written.
 #[derive(Debug)]
 pub(super) struct Buffers {
-    // Poisoning is harmless: every change is a single step.
-    unused: Mutex<Vec<MmapMut>>,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -42,21 +46,17 @@ impl Buffers {
     pub(super) fn acquire(permits: &Arc<Semaphore>) -> Option<Arc<Self>> {
         Some(Arc::new(Self {
             _permit: Arc::clone(permits).try_acquire_owned().ok()?,
-            unused: Mutex::default(),
         }))
     }
 
     /// Returns an empty buffer, or `None` if no memory is available.
     pub(super) fn take(self: &Arc<Self>) -> Option<Buffer> {
-        let mut unused = lock(&self.unused);
-        // A mapping is page-aligned, as direct I/O requires.
-        let memory = unused
-            .pop()
-            .or_else(|| MmapMut::map_anon(DIRECT_BATCH_BYTES).ok())?;
+        let unused = lock(&UNUSED).pop();
         Some(Buffer {
-            memory,
+            // A mapping is page-aligned, as direct I/O requires.
+            memory: unused.or_else(|| MmapMut::map_anon(DIRECT_BATCH_BYTES).ok())?,
             length: 0,
-            owner: Arc::clone(self),
+            _owner: Arc::clone(self),
         })
     }
 }
@@ -66,7 +66,7 @@ impl Buffers {
 pub(super) struct Buffer {
     memory: MmapMut,
     length: usize,
-    owner: Arc<Buffers>,
+    _owner: Arc<Buffers>,
 }
 
 impl Buffer {
@@ -89,10 +89,11 @@ impl Buffer {
     /// No other write to the file may be in progress.
     pub(super) fn write(&self, file: &File, position: u64) -> io::Result<&[u8]> {
         let flags = fcntl_getfl(file)?;
-        if !self.is_full() || fcntl_setfl(file, flags | OFlags::DIRECT).is_err() {
+        let blocks = &self.memory[..self.length - self.length % DIRECT_BLOCK_BYTES];
+        if blocks.is_empty() || fcntl_setfl(file, flags | OFlags::DIRECT).is_err() {
             return Ok(self.bytes());
         }
-        let written = rustix::io::pwrite(file, self.bytes(), position);
+        let written = rustix::io::pwrite(file, blocks, position);
         fcntl_setfl(file, flags)?;
         match written {
             Ok(written) => Ok(&self.bytes()[written..]),
@@ -102,10 +103,12 @@ impl Buffer {
         }
     }
 
-    /// Returns the memory to the upload.
+    /// Keeps the memory for another buffer.
     pub(super) fn recycle(self) {
-        let mut unused = lock(&self.owner.unused);
-        unused.push(self.memory);
+        let mut unused = lock(&UNUSED);
+        if unused.len() < DIRECT_UNUSED_MAX {
+            unused.push(self.memory);
+        }
     }
 }
 

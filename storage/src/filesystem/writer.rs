@@ -6,7 +6,7 @@
 //! except for the last batch of a call that syncs, and except when so many uploads are active that
 //! each may buffer only a little.
 //!
-//! After the first megabytes, a batch is an aligned buffer that is written with direct I/O.
+//! After the first batch, each is an aligned buffer that is written with direct I/O.
 //!
 //! Invariant: `offset` is `submitted` plus the bytes in `aligned` and then those in `buffered`.
 

@@ -14,8 +14,8 @@ async fn only_the_start_of_a_layer_goes_through_the_page_cache() {
     // On any file system, so that the test does not depend on the temporary directory's.
     store.permits.direct = Arc::new(Semaphore::new(1));
     let mut writer = store.create(&key("layer")).await.unwrap();
-    let chunk = pattern(1 << 20);
-    for unused in [1, 1, 0] {
+    let chunk = pattern(512 << 10);
+    for unused in [1, 0] {
         writer.write(chunk.clone()).await.unwrap();
         assert_eq!(store.permits.direct.available_permits(), unused);
     }
