@@ -526,6 +526,7 @@ impl BlobReader {
     }
 
     /// Detaches the file, for a decorator that must see every chunk.
+    #[cfg(any(test, feature = "contract"))]
     pub(crate) fn without_file(self) -> Self {
         Self { file: None, ..self }
     }
