@@ -30,8 +30,11 @@ pub(crate) fn entry(user: &str, password: &str) -> String {
     )
 }
 
+/// Replaces a file in one step, so that a node never loads half of it.
 pub(crate) fn write(registry: &Registry, file: &str, contents: &str) {
-    fs::write(registry.directory().join(file), contents).expect("a writable directory");
+    let [new, path] = ["new", file].map(|name| registry.directory().join(name));
+    fs::write(&new, contents).expect("a writable directory");
+    fs::rename(new, path).expect("a writable directory");
 }
 
 pub(crate) fn write_users(registry: &Registry) {
