@@ -97,7 +97,9 @@ class Client:
         if response.status != 404:
             return response
         binary = {"Content-Type": "application/octet-stream"}
-        response = self.request("POST", f"/v2/{repository}/blobs/uploads/?digest={digest}", blob, binary)
+        # Distribution resets the connection if it leaves much of a body unread.
+        query, body = (f"?digest={digest}", blob) if len(blob) < 32 << 20 else ("", b"")
+        response = self.request("POST", f"/v2/{repository}/blobs/uploads/{query}", body, binary)
         if response.status != 202:
             return response
         # Distribution has no single-request upload.
