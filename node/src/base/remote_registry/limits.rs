@@ -78,7 +78,8 @@ pub(super) const READ_AHEAD_BYTES_MAX: usize = 128 << 20;
 /// How long each blob is downloaded on one connection after the request for a part has failed.
 pub(super) const PARTS_PAUSE: Duration = Duration::from_hours(1);
 
-/// After a part has failed, this many bytes are rather received again than requested anew.
+/// Maximum number of bytes that a download reads again from its first response after a part fails.
+/// If it has delivered more, it first requests the remaining range.
 pub(super) const REPEATED_BYTES_MAX: u64 = 4 * PART_BYTES;
 
 /// Pages of a list.
