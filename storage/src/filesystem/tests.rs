@@ -10,7 +10,9 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::contract::{self, Differences};
-use crate::limits::{BATCH_BYTES, BATCH_CHUNKS, BATCHES_MAX, COPY_BYTES, SMALL_BATCH_BYTES};
+use crate::limits::{
+    BATCH_BYTES, BATCH_CHUNKS, BATCHES_MAX, COPY_BYTES, DIRECT_BATCH_BYTES, SMALL_BATCH_BYTES,
+};
 
 mod direct;
 
@@ -281,18 +283,21 @@ async fn writer_stays_usable_after_a_cancelled_call() {
 fn cancelled_writes_buffer_a_bounded_amount() {
     // The limit is one batch in flight and one buffered. A batch ends at one oversized chunk, at
     // the chunk count limit, or at the byte limit.
-    assert_buffered(1024 * 1024, BATCHES_MAX, 2 * 1024 * 1024);
-    assert_buffered(1, BATCHES_MAX, 2 * BATCH_CHUNKS as u64);
-    assert_buffered(16 * 1024, BATCHES_MAX, 2 * BATCH_BYTES as u64);
+    assert_buffered(1024 * 1024, BATCHES_MAX, 0, 2 * 1024 * 1024);
+    assert_buffered(1, BATCHES_MAX, 0, 2 * BATCH_CHUNKS);
+    assert_buffered(16 * 1024, BATCHES_MAX, 0, 2 * BATCH_BYTES);
     // With no permit for large batches, both batches are small. With one permit, one is large.
-    assert_buffered(16 * 1024, 0, 2 * SMALL_BATCH_BYTES as u64);
-    assert_buffered(16 * 1024, 1, (BATCH_BYTES + SMALL_BATCH_BYTES) as u64);
+    assert_buffered(16 * 1024, 0, 0, 2 * SMALL_BATCH_BYTES);
+    assert_buffered(16 * 1024, 1, 0, BATCH_BYTES + SMALL_BATCH_BYTES);
+    // With a permit for direct I/O, the second batch is an aligned buffer.
+    assert_buffered(16 * 1024, BATCHES_MAX, 1, BATCH_BYTES + DIRECT_BATCH_BYTES);
 }
 
-/// Writes chunks of `chunk_bytes` to a writer whose disk is stalled, with `permits` permits for
-/// large batches, and asserts that the writer accepts exactly `taken` bytes.
+/// Writes chunks of `chunk_bytes` to a writer whose disk is stalled, with `batches` permits for
+/// large batches and `direct` for direct I/O. Asserts that it accepts exactly `taken` bytes.
 #[track_caller]
-fn assert_buffered(chunk_bytes: usize, permits: usize, taken: u64) {
+fn assert_buffered(chunk_bytes: usize, batches: usize, direct: usize, taken: usize) {
+    let taken = taken as u64;
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let runtime = builder
         .worker_threads(1)
@@ -300,8 +305,9 @@ fn assert_buffered(chunk_bytes: usize, permits: usize, taken: u64) {
         .build()
         .unwrap();
     runtime.block_on(async {
-        let (_directory, store) = store().await;
-        store.permits.batches.forget_permits(BATCHES_MAX - permits);
+        let (_directory, mut store) = store().await;
+        store.permits.batches = Arc::new(Semaphore::new(batches));
+        store.permits.direct = Arc::new(Semaphore::new(direct));
         let mut writer = store.create(&key("upload")).await.unwrap();
         // Occupy the pool's only thread, so that no task that the writer starts can finish.
         let (release, held) = std::sync::mpsc::channel::<()>();
