@@ -17,6 +17,7 @@ use super::format::time;
 use super::remote::{CliError, EXIT_CODES, Node, Options, print_either};
 use super::{denied, exceptions, retention, usage};
 use crate::config::policy_document;
+use crate::maintenance::repository_policy::changes;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -107,6 +108,8 @@ pub(super) async fn require_support(
 /// What a policy changes. `policy apply` and `apply` both report it.
 pub(super) struct Change {
     pub(super) response: ApplyPolicyResponse,
+    /// The rules that are removed and added.
+    pub(super) summary: String,
     /// In a dry run, what the gate would refuse and retention would remove.
     pub(super) effects: Vec<String>,
     pub(super) document: Value,
@@ -120,12 +123,15 @@ pub(super) async fn change(
     dry_run: bool,
 ) -> Result<Change, CliError> {
     require_support(node, [&policy].into_iter()).await?;
+    let mut client = PoliciesClient::new(node.channel.clone());
+    let current = client.get_policy(GetPolicyRequest {}).await;
+    let current = current.map_err(|status| node.rejected(&status))?;
+    let summary = changes::describe(&current.into_inner().policy.unwrap_or_default(), &policy);
     let request = ApplyPolicyRequest {
         policy: Some(policy.clone()),
         dry_run,
         revision: None,
     };
-    let mut client = PoliciesClient::new(node.channel.clone());
     let response = client.apply_policy(request).await;
     let response = response
         .map_err(|status| node.rejected(&status))?
@@ -161,6 +167,7 @@ pub(super) async fn change(
     }
     Ok(Change {
         response,
+        summary: summary.trim().to_owned(),
         effects,
         document,
     })
@@ -178,6 +185,9 @@ async fn apply(options: &Options, policy: Policy, dry_run: bool) -> Result<(), C
     let warnings = change.response.warnings.iter();
     lines.extend(warnings.map(|warning| format!("warning: {warning}")));
     lines.extend(change.effects);
+    if !change.summary.is_empty() {
+        lines.push(format!("changes: {}", change.summary));
+    }
     print_either(options.output, &change.document, &lines.join("\n"))
 }
 

@@ -18,8 +18,7 @@ use std::path::PathBuf;
 use clap::Args;
 use prost::Message;
 use roadstead_cluster::resources::kind_name;
-use roadstead_proto::rpc::policy::policies_client::PoliciesClient;
-use roadstead_proto::rpc::policy::{GetPolicyRequest, Policy};
+use roadstead_proto::rpc::policy::Policy;
 use roadstead_proto::rpc::resources::resource_result::Effect;
 use roadstead_proto::rpc::resources::{
     ApplyResourcesRequest, DeleteResourceRequest, Kind, ResourceResult, ResourceResults,
@@ -33,7 +32,6 @@ use super::print_warning;
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print, print_json};
 use crate::cli::prompt::Confirmation;
 use crate::config::resources::{kind_names, parse_kind};
-use crate::maintenance::repository_policy::changes;
 use crate::manage::resources::limits::REQUEST_BYTES_MAX;
 
 /// Describes a document of which something was not carried out.
@@ -182,12 +180,6 @@ async fn apply_policy(
     projects: &BTreeMap<String, Policy>,
     dry_run: bool,
 ) -> Result<(ResourceResult, Change), CliError> {
-    let mut client = PoliciesClient::new(node.channel.clone());
-    let current = client.get_policy(GetPolicyRequest {}).await;
-    let current = current
-        .map_err(|status| node.rejected(&status))?
-        .into_inner();
-    let summary = changes::describe(&current.policy.unwrap_or_default(), &policy);
     let change = policy::change(node, policy, projects.clone(), dry_run).await?;
     let effect = if change.response.is_changed {
         Effect::Updated
@@ -198,7 +190,7 @@ async fn apply_policy(
         kind: Kind::Unspecified.into(),
         name: "global".to_owned(),
         effect: effect.into(),
-        summary: summary.trim().to_owned(),
+        summary: change.summary.clone(),
         version: change.response.revision,
         is_partial: false,
         is_binding: false,

@@ -51,7 +51,8 @@ fn the_shown_document_survives_a_restart_and_applies_unchanged() {
             "policy unchanged (revision 1)\n"
         );
     }
-    apply(&registry, "{}").expect_exit(0);
+    let emptied = apply(&registry, "{}").expect_exit(0).stdout;
+    assert!(emptied.contains("changes: -immutability="), "{emptied}");
     assert_eq!(show(&registry)["policy"], json!({}));
 }
 
