@@ -12,6 +12,7 @@ mod error;
 pub(crate) mod expiry;
 mod explain;
 mod export;
+mod exposure;
 mod idle_rules;
 mod imported;
 mod inheritance;

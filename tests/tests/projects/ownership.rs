@@ -301,3 +301,45 @@ fn a_directory_carries_the_policy_and_only_known_files_are_skipped() {
     std::os::unix::fs::symlink("missing", directory.path().join("robots")).unwrap();
     run().expect_failure(3, &["robots: cannot be read"]);
 }
+
+#[test]
+fn only_an_administrator_publishes_a_cache() {
+    let registry = start();
+    let upstream = "{kind: Upstream, name: shop/hub, remoteurl: 'http://127.0.0.1:1'}";
+    apply(&registry, upstream, "").expect_exit(0);
+    let owner = login(&registry, "olga");
+    for visibility in ["internal", "public"] {
+        let refused = owner.run(&format!("project update shop --visibility {visibility}"));
+        assert!(refused.stderr.contains("upstream shop/hub"), "{refused:?}");
+        assert_eq!(
+            registry.client().get("/v2/shop/hub/a/tags/list").status,
+            401
+        );
+    }
+    let published = admin(&registry, "project update shop --visibility public").expect_exit(0);
+    assert!(
+        published.stderr.contains("can pull becomes public"),
+        "{published:?}"
+    );
+    for change in ["--description Shop", "--visibility private"] {
+        owner
+            .run(&format!("project update shop {change}"))
+            .expect_exit(0);
+    }
+}
+
+#[test]
+fn a_new_project_reports_the_repositories_that_it_takes_over() {
+    let registry = start();
+    auth::user(&registry, "root")
+        .repository("legacy/app")
+        .push_image("v1", 1);
+    for (name, is_reported) in [("legacy", true), ("lab", false)] {
+        let created = admin(&registry, &format!("project create {name}")).expect_exit(0);
+        assert_eq!(
+            created.stderr.contains("existing repositories"),
+            is_reported,
+            "{created:?}"
+        );
+    }
+}

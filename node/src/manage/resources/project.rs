@@ -12,7 +12,7 @@ use super::accounts::warn_if_unknown;
 use super::operation::Operation;
 use super::parts::{Parts, is_owner};
 use super::prefixes::{can_match_inside, is_in_use};
-use super::{Context, Handler, ResourceError, delegation, ownership};
+use super::{Context, Handler, ResourceError, delegation, exposure, ownership};
 use crate::config::resources::BY_SUBJECT;
 use crate::config::sign_in::Namespace;
 use crate::config::{ROBOT_PREFIX, Rules};
@@ -60,6 +60,7 @@ impl Handler for Projects {
         resolve_members(context, name, current, project)?;
         check_exclusions(name, current, project)?;
         warn_of_rules(context, name, &document, project)?;
+        exposure::check(context, name, current, project)?;
         let Some(current) = current else {
             return Ok(());
         };

@@ -192,8 +192,8 @@ impl SettingsHandler {
         for project in context.snapshot.all(Kind::Project).map(|it| it.name()) {
             if is_within(project, prefix) || is_within(prefix, project) {
                 context.warn(format!(
-                    "the members of project {project} can pull through upstream {prefix}, and can \
-                     no longer push below it"
+                    "everyone who may pull from project {project}, as a member or by its visibility, \
+                     can pull through upstream {prefix}, and nobody can push below it"
                 ));
             }
         }
