@@ -213,7 +213,7 @@ async fn serve(
     stores.configured.former = former;
     opening::isolate_rehearsal(&mut environment.config, &metadata);
     let guard = tokio::select! {
-        guard = start_guard(&environment, backend, &policy, &metadata) => guard?,
+        guard = start_guard(&environment, backend, address, &policy, &metadata) => guard?,
         () = signals.next() => return Ok(()),
     };
     let serving = Serving::start(
@@ -261,6 +261,7 @@ async fn serve(
 async fn start_guard(
     environment: &Environment<'_>,
     backend: Option<Backend>,
+    listener: Option<std::net::SocketAddr>,
     policy: &Policy,
     metadata: &Metadata,
 ) -> Result<Guard, Stopped> {
@@ -283,6 +284,7 @@ async fn start_guard(
     Ok(Guard::new(
         authenticator,
         &config.http,
+        listener,
         &environment.metrics,
     ))
 }

@@ -4,12 +4,15 @@ mod caching;
 mod refusal;
 
 use std::fmt;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-use actix_web::http::header::{AUTHORIZATION, HeaderValue, X_FORWARDED_FOR};
+use actix_web::http::header::{
+    ACCEPT_LANGUAGE, AUTHORIZATION, HOST, HeaderMap, HeaderValue, ORIGIN, X_FORWARDED_FOR,
+};
 use actix_web::http::{Method, Version};
 use actix_web::{HttpMessage, HttpRequest, HttpResponse};
+use url::Url;
 
 use self::caching::Public;
 pub(super) use self::caching::restrict_caching;
@@ -27,6 +30,7 @@ use crate::auth::{
 };
 use crate::base::agent::Product;
 use crate::base::error::RegistryError;
+use crate::base::net::outbound::is_loopback;
 use crate::base::net::tls::PeerIdentity;
 use crate::base::telemetry::Metrics;
 use crate::config::{Action, Http};
@@ -38,6 +42,8 @@ pub(crate) struct Guard {
     clients: Clients,
     pub(crate) refusals: Refusals,
     is_closed: bool,
+    /// The listener's port, if being on loopback is all that protects it.
+    private_port: Option<u16>,
 }
 
 impl fmt::Debug for Guard {
@@ -50,13 +56,16 @@ impl Guard {
     pub(crate) fn new(
         authenticator: Option<Authenticator>,
         http: &Http,
+        listener: Option<SocketAddr>,
         metrics: &Metrics,
     ) -> Self {
         let refusals = Refusals::default();
         if authenticator.is_some() || http.clients.rate_limit.is_some() {
             refusals.register(metrics);
         }
+        let private = listener.filter(|it| authenticator.is_none() && it.ip().is_loopback());
         Self {
+            private_port: private.map(|it| it.port()),
             authenticator: authenticator.map(Arc::new),
             clients: Clients::new(&http.clients),
             refusals,
@@ -113,6 +122,23 @@ impl Guard {
         let is_from_proxy = peer.is_none_or(|peer| self.clients.is_proxy(peer.ip()));
         // nginx adds no header by default, but uses this version.
         has_header || is_from_proxy || request.version() == Version::HTTP_10
+    }
+
+    /// Refuses the scripts of a website that has pointed its own name at loopback (DNS rebinding).
+    /// They can add any sign of a proxy, but can neither remove these headers nor hide the port.
+    fn check_host(&self, headers: &HeaderMap) -> Result<(), RegistryError> {
+        let is_foreign = |host: &HeaderValue| {
+            let url = Url::parse(&format!("http://{}", host.to_str().unwrap_or_default()));
+            url.is_ok_and(|it| it.port_or_known_default() == self.private_port && !is_loopback(&it))
+        };
+        if self.private_port.is_some()
+            && (headers.contains_key(ORIGIN) || headers.contains_key(ACCEPT_LANGUAGE))
+            && headers.get(HOST).is_some_and(is_foreign)
+        {
+            let reason = "this registry has no login, so a browser must call it as localhost";
+            return Err(RegistryError::denied(reason));
+        }
+        Ok(())
     }
 
     /// Authenticates and rate-limits a request, and records its client in the extensions.
@@ -240,6 +266,7 @@ pub(super) async fn check(
             sites.started().await;
         }
     }
+    shared.guard.check_host(request.headers())?;
     let Some(requirement) = requirement(endpoint, request)? else {
         if matches!(endpoint, Endpoint::Alive | Endpoint::Live | Endpoint::Ready) {
             request.extensions_mut().insert(Public);

@@ -81,3 +81,26 @@ fn a_written_setting_or_a_login_admits_a_proxy() {
     }
     through_proxy(&with_rules(Setup::default()), "GET", "/ui/login").expect(200);
 }
+
+#[test]
+fn a_website_cannot_reach_an_open_registry_under_its_own_name() {
+    let registry = Registry::start(Setup::default().with("ui", "enabled: true"));
+    registry.repository("app").push_image("v1", 1);
+    let own = registry.address();
+    let foreign = own.replace("127.0.0.1", "rebound.example");
+    for (host, header, status) in [
+        (foreign.as_str(), "origin", 403),
+        (&foreign, "accept-language", 403),
+        // A container runtime with an entry in its hosts file.
+        (&foreign, "accept", 200),
+        (&own, "origin", 200),
+        // A browser behind a proxy.
+        ("registry.example.com", "origin", 200),
+    ] {
+        for path in ["/v2/app/tags/list", "/api/v1/repositories"] {
+            let request = registry.client().request("GET", path).header("host", host);
+            let request = request.header("x-forwarded-host", "localhost");
+            request.header(header, "*/*").send().expect(status);
+        }
+    }
+}
