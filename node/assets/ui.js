@@ -1,4 +1,4 @@
-// Copy buttons, double clicks and the search shortcut. Every page works without this script.
+// Copy buttons, repeated forms and the search shortcut. Every page works without this script.
 
 async function copy(text) {
   if (navigator.clipboard) {
@@ -29,6 +29,14 @@ document.addEventListener("click", async (event) => {
 // A second request would replace the response to the first, which has the details of the result.
 document.addEventListener("click", (event) => {
   if (event.detail > 1 && event.target.closest("button")?.form?.method === "post") event.preventDefault();
+});
+
+// Back can show a page from memory. Submitting its form again is a new request, not a duplicate.
+addEventListener("pageshow", (event) => {
+  if (!event.persisted) return;
+  for (const nonce of document.getElementsByName("nonce")) {
+    nonce.value = `${nonce.value.split(".")[0]}.${crypto.getRandomValues(new Uint32Array(4)).join("")}`;
+  }
 });
 
 document.addEventListener("keydown", (event) => {

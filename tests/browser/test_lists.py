@@ -67,6 +67,16 @@ class Lists(PageTest):
         self.submit("Unblock image", "prod/cart")
         self.assertNotIn("prod/web", self.browser.text())
 
+    def test_a_form_that_back_returns_to_works_again(self) -> None:
+        self.sign_in(self.site.url, "admin/storage")
+        for _ in range(2):
+            self.submit("Pause", "Resume")
+            self.submit("Resume", "Run now")
+            self.browser.evaluate("history.go(-2)")
+            waiting.until("the first page", lambda: "was resumed" not in self.browser.text(), 30)
+            # The page may come from memory, with the mark that `submit` left on it.
+            self.browser.wait_for("Run now")
+
     def test_both_sites_of_a_pair(self) -> None:
         east, west = Showcase(self.stack), Showcase(self.stack)
         for name, site in (("east", east), ("west", west)):

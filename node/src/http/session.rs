@@ -184,7 +184,9 @@ fn csrf_secrets(shared: &Shared, request: &HttpRequest) -> Vec<String> {
 pub(super) enum FormError {
     #[error("The form is incomplete or too large.")]
     Unreadable,
-    #[error("The form has expired or came from another site. Reload the page and try again.")]
+    #[error(
+        "The form has expired or came from another site. Go back, reload that page and try again."
+    )]
     Forged,
 }
 

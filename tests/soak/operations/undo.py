@@ -24,7 +24,7 @@ FEATURE = "trash"
 
 def press(world: World, site: Site, browser: Browser, page: str, label: str, selected: list[dict[str, Any]]) -> None:
     """Presses a button that restores, and checks that the selected items of the trash are back."""
-    form = re.search(rf'<form method="post" action="([^"]*)">((?:<input[^>]*>)*<button[^>]*>){label}<', page)
+    form = re.search(rf'<form method="post" [^>]*action="([^"]*)">((?:<input[^>]*>)*<button[^>]*>){label}<', page)
     require(form, f"{site.name} offers no {label!r} for {selected}")
     fields = dict(re.findall(r'name="(\w+)" value="([^"]*)"', form[2]))
 

@@ -203,3 +203,40 @@ fn a_confirmation_holds_only_for_the_tags_that_it_showed() {
         .expect(303);
     app.get_manifest("prod").expect(404);
 }
+
+#[test]
+fn a_refused_form_asks_again_for_the_secrets_that_it_had() {
+    let registry = start();
+    put(&user(&registry, "admin"), "projects/shop", &json!({})).expect(201);
+    let mut admin = sign_in(&registry, "admin");
+    let url = "https://example.com";
+    for (page, button, values) in [
+        (
+            "/ui/p/shop?tab=webhooks",
+            "Create webhook",
+            [
+                ("name", "Not a name"),
+                ("url", url),
+                ("secret", "typed-secret"),
+            ],
+        ),
+        (
+            "/ui/admin/caches",
+            "Create and test",
+            [
+                ("name", "Not a name"),
+                ("remoteurl", url),
+                ("password", "typed-secret"),
+            ],
+        ),
+    ] {
+        let form = Form::open(&mut admin, page, button).with(&values);
+        let refused = form.send(&mut admin);
+        let html = text(&refused);
+        let asked = html.matches("required placeholder=\"Enter it again\"");
+        assert!(
+            asked.count() == 1 && !html.contains("typed-secret"),
+            "{html}"
+        );
+    }
+}

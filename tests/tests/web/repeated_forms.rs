@@ -421,6 +421,10 @@ fn every_form_has_the_shared_fields_and_is_tested() {
             {
                 let form = rest.split("</form>").next().unwrap();
                 assert!(form.contains("csrf()"), "{}", name.display());
+                // After Back, a browser would restore old values next to the current version.
+                let is_login = ["login", "password"].iter().any(|it| name == Path::new(it));
+                let restores = !form.starts_with(" autocomplete=\"off\"");
+                assert_eq!(restores, is_login, "{}", name.display());
                 found.push(name.display().to_string());
             }
         }

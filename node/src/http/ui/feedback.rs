@@ -128,6 +128,11 @@ impl<'a> Feedback<'a> {
         entered.filter(|_| self.keeps_input).unwrap_or(initial)
     }
 
+    /// Returns whether a form that failed had this secret, which a page never repeats.
+    pub(super) fn has_lost(&self, name: &str) -> bool {
+        self.input().is_some_and(|form| form.given(name).is_some())
+    }
+
     /// Returns what the user entered in a form that failed.
     pub(super) fn input(&self) -> Option<&Query> {
         self.keeps_input.then_some(&self.visit.form)

@@ -36,9 +36,20 @@ pub(super) enum Input {
 pub(super) struct Control {
     pub(super) field: &'static Field,
     pub(super) value: String,
+    /// Whether a form that failed had a value for it.
+    pub(super) was_entered: bool,
 }
 
 impl Control {
+    /// Returns the placeholder of a secret.
+    pub(super) fn placeholder(&self) -> &'static str {
+        if self.value.is_empty() {
+            ""
+        } else {
+            "Unchanged"
+        }
+    }
+
     /// Returns whether a file has set a value that is none of the choices.
     pub(super) fn is_unlisted(&self) -> bool {
         let Input::Choice(choices) = self.field.input else {
@@ -117,6 +128,7 @@ pub(super) fn controls(
 ) -> Vec<Control> {
     let control = |field: &'static Field| Control {
         field,
+        was_entered: entered.is_some_and(|form| form.given(field.key).is_some()),
         value: match (entered, &field.input) {
             (None, _) | (_, Input::Secret) => field.text(document),
             (Some(form), _) => form.text(field.key).to_owned(),
