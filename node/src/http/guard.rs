@@ -46,6 +46,11 @@ pub(crate) struct Guard {
     private_port: Option<u16>,
 }
 
+/// Returns whether a request's host is this machine. Browsers never look up a name below `localhost`.
+pub(super) fn names_loopback(url: &Url) -> bool {
+    is_loopback(url) || url.domain().is_some_and(|it| it.ends_with(".localhost"))
+}
+
 impl fmt::Debug for Guard {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Guard").finish_non_exhaustive()
@@ -129,7 +134,9 @@ impl Guard {
     fn check_host(&self, headers: &HeaderMap) -> Result<(), RegistryError> {
         let is_foreign = |host: &HeaderValue| {
             let url = Url::parse(&format!("http://{}", host.to_str().unwrap_or_default()));
-            url.is_ok_and(|it| it.port_or_known_default() == self.private_port && !is_loopback(&it))
+            url.is_ok_and(|it| {
+                it.port_or_known_default() == self.private_port && !names_loopback(&it)
+            })
         };
         if self.private_port.is_some()
             && (headers.contains_key(ORIGIN) || headers.contains_key(ACCEPT_LANGUAGE))

@@ -6,7 +6,7 @@ use actix_web::HttpRequest;
 use actix_web::http::header::HOST;
 use url::Url;
 
-use crate::base::net::outbound::is_loopback;
+use crate::http::guard::names_loopback;
 
 /// Returns whether a request names an address at which `listener` cannot be reached directly.
 pub(super) fn is_for_another_address(request: &HttpRequest, listener: SocketAddr) -> bool {
@@ -26,7 +26,7 @@ fn can_reach(host: &str, listener: SocketAddr) -> bool {
         Some(port) => port == listener.port(),
         None => matches!(listener.port(), 80 | 443),
     };
-    is_loopback(&url) || has_same_port && !listener.ip().to_canonical().is_loopback()
+    names_loopback(&url) || has_same_port && !listener.ip().to_canonical().is_loopback()
 }
 
 #[cfg(test)]
@@ -37,6 +37,8 @@ mod tests {
     fn a_direct_client_names_the_port_and_a_reachable_host() {
         for (host, listener, is_direct) in [
             ("localhost:5000", "127.0.0.1:5000", true),
+            ("registry.localhost:5000", "127.0.0.1:5000", true),
+            ("localhost.example:5000", "127.0.0.1:5000", false),
             ("localhost:8080", "0.0.0.0:5000", true),
             ("[::1]:5000", "[::]:5000", true),
             ("server.example:5000", "0.0.0.0:5000", true),
