@@ -248,6 +248,8 @@ fn receive<V: View + ?Sized>(
         Role::Primary | Role::Yielding => pair.offered = own.version,
     }
     queue::trim(transaction, &mut pair, theirs.seen)?;
+    // A restore sets the serial back, and the other site would take every transfer for outdated.
+    queue::raise_serial(transaction, theirs.seen)?;
     Ok(Pair {
         position: Some(own),
         other: Some(report),
@@ -313,6 +315,7 @@ pub(super) fn carry<V: View + ?Sized>(
         transaction.delete(&keys::pair::pair());
         return Ok(());
     };
+    pair.carried = pair.carried.max(newer.carried).max(newer.offered);
     (pair.secret_hash, pair.credential_id) = (newer.secret_hash, newer.credential_id);
     queue::carry(transaction, &mut pair, later)?;
     transaction.put(&keys::pair::pair(), &pair);

@@ -72,6 +72,7 @@ pub(super) fn join() -> Action {
         other: report(),
         heard_at_unix_ms: 15,
         refill: 16,
+        carried: 0,
     }))
 }
 

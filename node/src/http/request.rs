@@ -11,7 +11,7 @@ use actix_web::http::header::{self, HeaderMap, HeaderValue};
 use actix_web::http::{ConnectionType, Version};
 use actix_web::web::{self, Data};
 use actix_web::{HttpMessage, HttpRequest, HttpResponse, ResponseError};
-use roadstead_cluster::Passed;
+use roadstead_cluster::{Passed, read};
 use roadstead_crash::{Point, point};
 use roadstead_proto::Reference;
 use tracing::Instrument;
@@ -35,6 +35,7 @@ use super::{Shared, api, events, guard, scanner, token, trace, ui};
 use crate::base::error::RegistryError;
 use crate::base::error::policy::conceal_quota;
 use crate::base::net::traffic::Forwarded;
+use crate::base::remote_registry::sync::{HEADER as SYNC_HEADER, fingerprint};
 use crate::base::telemetry::metrics::Handler;
 
 /// The query parameters of a request. If a parameter is repeated, `get` returns the first value.
@@ -210,8 +211,11 @@ pub(super) async fn serve(
     let (name, value) = API_VERSION;
     headers.insert(name, value);
     if handler == Handler::Base && super::agent::of(&request).is_copier() {
-        let name = header::HeaderName::from_static(crate::base::remote_registry::sync::HEADER);
-        headers.insert(name, HeaderValue::from_static("1"));
+        let settings = shared.registry.read_local(|view| read::settings(view));
+        let cluster_id = settings.ok().flatten().unwrap_or_default().cluster_id;
+        if let Ok(value) = HeaderValue::try_from(fingerprint(&cluster_id)) {
+            headers.insert(header::HeaderName::from_static(SYNC_HEADER), value);
+        }
     }
     for (name, value) in &shared.headers {
         headers.append(name.clone(), value.clone());

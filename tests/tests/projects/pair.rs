@@ -134,6 +134,11 @@ impl Site {
 
 /// Runs `site pair` with a new login at each site.
 pub(crate) fn run_pair(primary: &Site, other: &Site, flags: &str) -> CliOutput {
+    run_pair_at(primary, other, [primary, other], flags)
+}
+
+/// Like [`run_pair`], with the URLs of these sites.
+fn run_pair_at(primary: &Site, other: &Site, urls: [&Site; 2], flags: &str) -> CliOutput {
     let operator = Operator::new();
     for site in [primary, other] {
         let arguments = format!(
@@ -143,7 +148,7 @@ pub(crate) fn run_pair(primary: &Site, other: &Site, flags: &str) -> CliOutput {
         );
         operator.login_with(&arguments, PASSWORD).expect_exit(0);
     }
-    let (url, with_url) = (primary.link.address(), other.link.address());
+    let [url, with_url] = urls.map(|site| site.link.address());
     operator.run(&format!(
         "site pair --context {} --with {} --url http://{url} --with-url http://{with_url} {flags}",
         primary.name, other.name

@@ -26,6 +26,8 @@ struct Effects {
     queued: Vec<QueuedChange>,
     /// Whether only a transfer carries a part of it, so that only the primary may make it.
     is_reserved: bool,
+    /// Whether it lifts a block. The rules leave out an image that both sites block.
+    unblocks: bool,
     /// The account before a command whose result decides whether it travels.
     account: Option<(String, Account)>,
 }
@@ -270,7 +272,8 @@ impl Effects {
             blocklist: after.blocklist.clone(),
             ..before.clone()
         };
-        self.is_reserved = *after != only_blocking || !before.blocklist.iter().all(stays);
+        self.unblocks = !before.blocklist.iter().all(stays);
+        self.is_reserved = *after != only_blocking || self.unblocks;
     }
 
     /// Runs after the command has succeeded.
@@ -304,6 +307,9 @@ impl Effects {
             }
         } else {
             return Ok(());
+        }
+        if self.unblocks {
+            own.requested = super::after(own.requested, moment);
         }
         pair.position = Some(own);
         for mut change in self.queued {

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::sync::atomic::Ordering;
 
 use reqwest::Method;
-use roadstead_proto::{Digest, Reference, RepositoryName};
+use roadstead_proto::{Algorithm, Digest, Reference, RepositoryName};
 use serde::de::DeserializeOwned;
 
 use super::limits::{LIST_BYTES_MAX, REQUESTS_TO_OTHERS_MAX, REQUESTS_TO_ROADSTEAD_MAX};
@@ -17,8 +17,14 @@ use super::{Client, Error};
 /// The path of the extension, below `/v2/` or below a repository.
 pub(crate) const PATH: &str = "_roadstead/sync";
 
-/// In the response to `/v2/`, tells replication that the site has the extension.
+/// In the response to `/v2/`, tells replication that the site has the extension. Its value is the
+/// site's [`fingerprint`].
 pub(crate) const HEADER: &str = "roadstead-sync";
+
+/// Identifies a registry to those who know its cluster ID.
+pub(crate) fn fingerprint(cluster_id: &str) -> String {
+    Algorithm::Sha256.digest(cluster_id.as_bytes()).to_string()
+}
 
 /// Names in the query of one request, which proxies commonly limit to 8 KiB.
 pub(crate) const NAMES_MAX: usize = 48;
@@ -59,10 +65,15 @@ impl Client {
         self.memory.has_sync.load(Ordering::Relaxed)
     }
 
+    /// Returns the registry's [`fingerprint`], if it has the extension.
+    pub(crate) async fn identify(&self) -> Result<Option<String>, Error> {
+        Ok(header(&self.ping(None).await?, HEADER).map(str::to_owned))
+    }
+
     /// Finds out whether the registry has the extension, and admits as many requests as suit it.
     pub(crate) async fn recognize(&self) -> Result<bool, Error> {
         if !self.has_sync() {
-            let has_sync = header(&self.ping(None).await?, HEADER).is_some();
+            let has_sync = self.identify().await?.is_some();
             self.memory.has_sync.store(has_sync, Ordering::Relaxed);
         }
         self.memory.window.resize(match self.has_sync() {

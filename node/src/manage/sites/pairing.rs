@@ -20,7 +20,7 @@ use crate::auth::Principal;
 use crate::auth::robots::site_username;
 use crate::base::agent::REPLICATION_AGENT;
 use crate::base::error::OperationError;
-use crate::base::remote_registry::Client;
+use crate::base::remote_registry::{Client, sync};
 use crate::config::ReplicationRule;
 use crate::config::resources::settings;
 use crate::manage::resources::ResourceError;
@@ -41,11 +41,12 @@ fn keys(adopted: Option<Value>, request: &PairSiteRequest) -> Value {
     keys
 }
 
-async fn test_connection(rule: &ReplicationRule) -> Result<(), String> {
+async fn test_connection(rule: &ReplicationRule, cluster_id: &str) -> Result<(), String> {
     let client = Client::new(&rule.remote, REPLICATION_AGENT)?;
-    match client.recognize().await.map_err(|it| it.to_string())? {
-        true => Ok(()),
-        false => Err("no registry of this release answers there".to_owned()),
+    match client.identify().await.map_err(|it| it.to_string())? {
+        Some(found) if found == sync::fingerprint(cluster_id) => Ok(()),
+        Some(_) => Err("a different site answers there".to_owned()),
+        None => Err("no registry of this release answers there".to_owned()),
     }
 }
 
@@ -72,7 +73,8 @@ impl Sites {
                 let reason = "it exists, but is manual, pulls or has a prefix; rename or delete it";
                 return Err(invalid(reason.to_owned()));
             }
-            test_connection(&rule).await.map_err(|reason| {
+            let tested = test_connection(&rule, &request.other_cluster_id).await;
+            tested.map_err(|reason| {
                 let (own, other, url) = (&request.name, &request.other_name, &response.url);
                 ResourceError::Conflict(format!(
                     "{own} cannot reach {other} at {url}: {reason}; name each site's registry with \

@@ -64,6 +64,14 @@ fn next_step(pair: &Pair, own_obstacle: &str, comparison: u64) -> Step {
     Step::TakeOver
 }
 
+/// Returns whether this site was restored without changes that the other site has applied, and that may
+/// have been revocations.
+fn lacks_revocations(pair: &Pair) -> bool {
+    let (own, other) = (pair::own(pair), pair::other(pair));
+    (own.role(), other.role()) == (Role::Follower, Role::Follower)
+        && other.applied > pair.offered.max(pair.carried)
+}
+
 impl Sites {
     pub(crate) async fn promote(
         &self,
@@ -120,6 +128,15 @@ impl Sites {
             Err(failure) => Some(failure.to_string()),
         };
         let pair = self.pair().await?.ok_or_else(not_paired)?;
+        let is_alone = matches!(exchanged, Err(Failure::Silent { .. } | Failure::Unknown(_)));
+        if lacks_revocations(&pair) && !is_alone {
+            let (own, other) = (&pair.name, &pair.other_name);
+            return Err(OperationError::Conflict(format!(
+                "{own} was restored without the latest revocations, and would undo them at {other}; run \
+                 `roadstead site promote --force --context {other}`, or to keep the restored accounts, \
+                 run `roadstead site unpair` and pair the sites again"
+            )));
+        }
         let (own, other) = (pair::own(&pair), pair::other(&pair));
         // A repeated command must not raise the term again, or it could outbid a promotion at the other
         // site without a conflict.

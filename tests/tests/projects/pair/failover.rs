@@ -166,6 +166,32 @@ fn a_restored_primary_rewinds_nothing() {
 }
 
 #[test]
+fn a_restored_primary_is_promoted_only_if_it_has_the_revocations() {
+    for (options, status) in [("backup --yes", 0), ("backup --yes --rewind-all", 7)] {
+        let (mut east, west) = paired();
+        let robot = east.robot("create ci --grant **:pull");
+        back_up(&east.node);
+        east.must("robot delete ci");
+        east.apply(&project("lab", ""));
+        settle(&west);
+        restore(&mut east.node, options, 0);
+        accept(&east.node);
+        east.run("verify");
+
+        let promoted = east.run("site promote --force").expect_exit(status);
+        if status == 0 {
+            settle(&west);
+            west.run("project show lab").expect_exit(5);
+        } else {
+            assert!(promoted.stderr.contains("--context west"), "{promoted:?}");
+            west.must("site promote --force");
+            settle(&east);
+        }
+        assert!(!east.admits(&robot) && !west.admits(&robot), "{options}");
+    }
+}
+
+#[test]
 fn a_restored_follower_is_refilled_and_takes_over_only_after_its_review() {
     let (east, mut west) = paired();
     back_up(&west.node);

@@ -6,7 +6,7 @@ use roadstead_tests::proxy::Fault;
 use roadstead_tests::visitor::text;
 use roadstead_tests::wait::{LONG, until};
 
-use super::{Site, copy_htpasswd, cut, heal, paired, run_pair, settle, unpaired};
+use super::{Site, copy_htpasswd, cut, heal, paired, run_pair, run_pair_at, settle, unpaired};
 use crate::auth::fixture::{self as auth, PASSWORD, basic};
 use crate::projects::fixture::{ACCESS, admin_json, apply, apply_policy, project};
 use crate::store_move::scenario::find;
@@ -82,6 +82,25 @@ fn the_gate_does_not_stop_the_pair_and_its_secret_opens_nothing_else() {
 }
 
 #[test]
+fn an_image_that_was_blocked_before_it_was_copied_follows_when_it_is_unblocked() {
+    let (east, west) = paired();
+    west.link.inject(|_| Some(Fault::Reset));
+    east.app().push_image("2", 2);
+    east.must("image block shop/app:2 --reason suspect");
+    until("west has the block", LONG, || {
+        west.must("policy show").contains("suspect").then_some(())
+    });
+    west.link.heal();
+    until("the rule has run", LONG, || {
+        let output = east.run("replication run to-west");
+        output.stdout.contains("made").then_some(())
+    });
+    west.app().head_manifest("2").expect(404);
+    east.must("image unblock shop/app:2");
+    west.wait_for_tag("2", 200);
+}
+
+#[test]
 fn the_status_names_what_differs_and_the_check_fails_for_it() {
     let (east, west) = paired();
     west.apply("{kind: Upstream, name: hub, remoteurl: 'http://127.0.0.1:1'}");
@@ -150,6 +169,9 @@ fn a_wrong_request_changes_nothing() {
     let (east, west) = unpaired();
     run_pair(&west, &east, "").expect_failure(7, &["west is empty"]);
     run_pair(&east, &east, "").expect_failure(7, &["same registry"]);
+    for urls in [[&east, &east], [&west, &west], [&west, &east]] {
+        run_pair_at(&east, &west, urls, "").expect_failure(7, &["a different site"]);
+    }
     cut([&east, &west]);
     run_pair(&east, &west, "").expect_failure(7, &["east cannot reach west"]);
     heal([&east, &west]);
