@@ -1,7 +1,7 @@
 # Build from the repository root with BuildKit: docker build -f deploy/Dockerfile -t roadstead .
 
 # Both images must be based on the same Debian release. `make pin-images` refreshes their digests.
-ARG BUILD_IMAGE=docker.io/library/rust:1.95.0-bookworm@sha256:6258907abe69656e41cd992e0b705cdcfabcbbe3db374f92ed2d47121282d4a1
+ARG BUILD_IMAGE=docker.io/library/rust:1.100.0-bookworm@sha256:ade39a710ef85f3506cffcfec3e8a24ba090badef1dff2fb798f71d878833fea
 ARG BASE_IMAGE=docker.io/library/debian:bookworm-slim@sha256:734a72b3d6142a71993b4bc580ca01d8ca687f77a2c422d96a961d3376b179bc
 # The stage that provides the binary. deploy/image/build --binary selects "prebuilt".
 ARG BINARY_STAGE=source

@@ -10,7 +10,7 @@
 declare -A needs=(
     # Lists that several targets share.
     [compiler]="g++=cc,c++ ca-certificates=has_certificates"
-    [python]="python3=has_python"
+    [python]="require_python"
     # The suites use venv to install Python packages, and Go if the machine has no recent one.
     [venv]="+python python3-venv=has_venv"
     [faketime]="libfaketime=has_faketime"
@@ -65,9 +65,9 @@ declare -A needs=(
     [mirror]="+clients +distribution util-linux=unshare iproute2=ip"
     [api-clients]="+venv +maven curl openssl npm
         install_maven:openapi-generator,org.openapitools,openapi-generator-cli,7.27.0,jar
-        install_python_clients install_npm:typescript,typescript,5.9.3"
+        install_python_clients install_npm:typescript,typescript,7.1.2"
     [integrations]="+test +distribution +venv slapd ldap-utils=ldapdelete 389-ds-base=ns-slapd
-        docker.io=/usr/bin/docker npm install_rotel:0.0.1a15 install_npm:oidc-provider,oidc-provider,9.16.1"
+        docker.io=/usr/bin/docker npm install_rotel:0.0.1a15 install_npm:oidc-provider,oidc-provider,9.17.0"
     [keycloak]="+test +maven install_maven:keycloak,org.keycloak,keycloak-quarkus-dist,26.7.3,tar.gz"
     [active-directory]="require_mount +network +python samba-ad-dc=samba,samba-tool,winbindd
         samba-ad-provision=/usr/share/samba/setup/ad-schema ldap-utils=ldapmodify"

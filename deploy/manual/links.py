@@ -4,7 +4,6 @@ import os
 import re
 from html.parser import HTMLParser
 from pathlib import Path
-from typing import Optional
 from urllib.parse import unquote, urlsplit
 
 CSS_URL = re.compile(r"""(?:url\(\s*["']?|@import\s+["'])([^"')]+)""")
@@ -23,7 +22,7 @@ class Document(HTMLParser):
         elif path.suffix == ".css":
             self.assets.update(CSS_URL.findall(path.read_text(encoding="utf-8")))
 
-    def handle_starttag(self, tag: str, attrs: list[tuple[str, Optional[str]]]) -> None:
+    def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
         for name, value in attrs:
             if value and name == "id":
                 self.anchors.add(value)
@@ -31,7 +30,7 @@ class Document(HTMLParser):
                 (self.links if tag == "a" else self.assets).add(value)
 
 
-def find_problem(documents: dict[Path, Document], source: Path, reference: str) -> Optional[str]:
+def find_problem(documents: dict[Path, Document], source: Path, reference: str) -> str | None:
     url = urlsplit(reference)
     if url.scheme or url.netloc:
         is_loaded = reference in documents[source].assets and url.scheme != "data"

@@ -18,7 +18,7 @@ from kit.processes import BINARY, execute
 ROOT = Path(__file__).resolve().parents[2]
 PROGRAMS = Path(__file__).resolve().parent / "programs"
 TOOLS = gotools.cache() / "tools"
-GO_MINIMUM = (1, 26)
+GO_MINIMUM = (1, 27)
 # Seconds for a command, which may download and compile Go modules.
 TIMEOUT = 1200
 

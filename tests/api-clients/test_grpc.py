@@ -11,7 +11,7 @@ PLUGINS = (
     gotools.GoTool("google.golang.org/grpc/cmd/protoc-gen-go-grpc", "v1.6.2", "", GO_MINIMUM),
 )
 GO_MOD = """module example
-go 1.26
+go 1.27
 require google.golang.org/grpc v1.86.0
 require google.golang.org/protobuf v1.36.12
 """

@@ -6,7 +6,6 @@ import shutil
 import subprocess
 import time
 from pathlib import Path
-from typing import Optional
 
 import condatools
 from collecting import REPOSITORIES, SIZE, UNTHROTTLED, collecting, leave_garbage
@@ -25,7 +24,7 @@ PULL_INTERVAL = 0.02
 TIMEOUT_SECONDS = 1800
 
 
-def collect(directory: Path, count: int, rate: int, driver: Optional[str]) -> tuple[float, float]:
+def collect(directory: Path, count: int, rate: int, driver: str | None) -> tuple[float, float]:
     """Returns the blobs collected per second, and the seconds of the slowest pull meanwhile."""
     with collecting(directory, rate, driver=driver) as registry, Connection(registry.port) as connection:
         connection.push_image("bench/app", "v1", Image("pulled"))
@@ -72,7 +71,7 @@ def collect_offline(directory: Path, count: int, driver: str) -> float:
     return seconds
 
 
-def compare(report: Report, directory: Path, store: str, count: int, offline: float, driver: Optional[str] = None) -> None:
+def compare(report: Report, directory: Path, store: str, count: int, offline: float, driver: str | None = None) -> None:
     default, _ = collect(directory / "roadstead", SAMPLE, DEFAULT_RATE, driver)
     full, slowest = collect(directory / "roadstead", count, UNTHROTTLED, driver)
     what = f"{count:,} blobs {store}"

@@ -32,7 +32,7 @@ def rows_of(page):
         if name == "Measurement":
             header = cells
         elif name in PANELS:
-            rows[name] = {server: cell for server, cell in zip(header, cells) if server in NAMES.values() and cell}
+            rows[name] = {server: cell for server, cell in zip(header, cells, strict=False) if server in NAMES.values() and cell}
     return rows
 
 

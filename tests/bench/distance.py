@@ -16,7 +16,6 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Optional
 
 import condatools
 import signed
@@ -100,14 +99,14 @@ class Sites:
         self.crane = [*self.trusting, f"DOCKER_CONFIG={self.directory}", condatools.installed("crane")]
         write_layout(self.layout, [os.urandom(self.size)])
 
-    def __enter__(self) -> "Sites":
+    def __enter__(self) -> Sites:
         return self
 
     def __exit__(self, *_: object) -> None:
         shutil.rmtree(self.directory)
 
     @contextlib.contextmanager
-    def registry(self, name: str, driver: Optional[str] = None, **sections: object) -> Iterator[Secured]:
+    def registry(self, name: str, driver: str | None = None, **sections: object) -> Iterator[Secured]:
         """Runs an empty registry. `sections` are added to its configuration."""
         directory, port, admin = Path(tempfile.mkdtemp(dir=self.directory)), free_port(), Admin()
         files = self.setup / "nodes/127.0.0.11"

@@ -5,7 +5,7 @@ import collections
 import ctypes
 import multiprocessing
 import socket
-from typing import Any, Optional
+from typing import Any
 
 ROUND_TRIP = 0.040
 REQUEST_LINE_END = b" HTTP/1.1\r\n"
@@ -23,9 +23,9 @@ class Shared(ctypes.Structure):
 class End(asyncio.Protocol):
     """One socket of a relayed connection. It writes what its peer has read, half a round trip later."""
 
-    peer: "End"
+    peer: End
 
-    def __init__(self, link: "Link") -> None:
+    def __init__(self, link: Link) -> None:
         self.link, self.loop = link, asyncio.get_running_loop()
         self.transport: Any = None
         self.opens_at = self.busy_until = 0.0
@@ -40,7 +40,7 @@ class End(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         self.peer.send(data)
 
-    def connection_lost(self, _error: Optional[Exception]) -> None:
+    def connection_lost(self, _error: Exception | None) -> None:
         self.peer.send(CLOSE)
 
     def pause_writing(self) -> None:
@@ -85,7 +85,7 @@ class End(asyncio.Protocol):
 
 
 class ClientEnd(End):
-    def __init__(self, link: "Link") -> None:
+    def __init__(self, link: Link) -> None:
         super().__init__(link)
         self.peer = End(link)
         self.peer.peer = self
@@ -120,7 +120,7 @@ class Link:
         self.target, self.round_trip = target, round_trip
         self.shared = multiprocessing.RawValue(Shared, rate)
 
-    def __enter__(self) -> "Link":
+    def __enter__(self) -> Link:
         with socket.create_server(("127.0.0.1", 0), backlog=1024) as listener:
             self.port = listener.getsockname()[1]
             self.url = f"http://127.0.0.1:{self.port}"

@@ -7,7 +7,7 @@ import shutil
 import signal
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, Optional
+from typing import Any
 
 import credentials
 from kit.probes import LEADS, fetched
@@ -18,7 +18,7 @@ from wire import Answer, Connection, request
 Settings = dict[str, Any]
 
 
-def authorized(head: bytes, authorization: Optional[str]) -> bytes:
+def authorized(head: bytes, authorization: str | None) -> bytes:
     return head[:-2] + f"Authorization: {authorization}\r\n\r\n".encode() if authorization else head
 
 
@@ -32,14 +32,14 @@ def users(directory: Path, *names: str) -> Settings:
 class Client(Connection):
     """A connection that sends the same credentials with every request."""
 
-    def __init__(self, port: int, authorization: Optional[str]) -> None:
+    def __init__(self, port: int, authorization: str | None) -> None:
         super().__init__(port)
         self.authorization = authorization
 
-    def ask(self, head: bytes, body: bytes = b"", expect: Optional[int] = None) -> Answer:
+    def ask(self, head: bytes, body: bytes = b"", expect: int | None = None) -> Answer:
         return super().ask(authorized(head, self.authorization), body, expect)
 
-    def get(self, path: str, expect: Optional[int] = 200) -> Answer:
+    def get(self, path: str, expect: int | None = 200) -> Answer:
         return self.ask(request("GET", path), expect=expect)
 
 

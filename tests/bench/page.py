@@ -26,7 +26,7 @@ def updated_section(section: str, figures: dict[str, dict[str, str]], measured_a
 def update(path: Path, report: Report) -> None:
     """Writes the rows of the report that the page has, and redraws its chart."""
     (_, *headings), *rows = report.measured()
-    figures = {name: dict(zip(headings, cells)) for name, *cells in rows}
+    figures = {name: dict(zip(headings, cells, strict=False)) for name, *cells in rows}
     sections = re.split(r"(?m)^(?=## )", path.read_text())
     text = "".join(updated_section(section, figures, commit()) for section in sections)
     path.write_text(text)

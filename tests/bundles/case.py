@@ -9,7 +9,6 @@ import tempfile
 import unittest
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Optional
 
 import content
 import credentials
@@ -124,7 +123,7 @@ class BundleCase(unittest.TestCase):
         manifest = manifest_of(config, [layer], artifactType=artifact_type, subject=target) | fields
         return self.layout.blob(content.to_json(manifest), content.MANIFEST)
 
-    def push(self, name: str, image: Optional[dict] = None, site: Optional[Site] = None) -> str:
+    def push(self, name: str, image: dict | None = None, site: Site | None = None) -> str:
         """Pushes to `REPOSITORY[:TAG]` in the test's project, by default a new image to the sender."""
         image, (repository, _, tag) = image or self.image(), name.partition(":")
         (site or self.sender).push(self.layout, image, f"{self.project}/{repository}", tag or None)

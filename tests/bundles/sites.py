@@ -6,7 +6,6 @@ import json
 import select
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Optional
 
 import content
 import credentials
@@ -41,7 +40,7 @@ class Site(SecureRegistry):
         (directory / "htpasswd").write_text("".join(f"{user}:{credentials.HASH}\n" for user in users))
         self.settings += f"access: {json.dumps({'rules': RULES})}\n{settings}"
 
-    def __enter__(self) -> "Site":
+    def __enter__(self) -> Site:
         with contextlib.ExitStack() as stack:
             stack.push(super().__enter__())
             self.log_in(ADMIN)
@@ -80,7 +79,7 @@ class Site(SecureRegistry):
             status, _, body = self.ask("GET", f"/v2/{repository}/manifests/{reference}", MANIFEST_TYPES)
         return status, body.decode()
 
-    def push(self, layout: content.Layout, descriptor: dict, repository: str, tag: Optional[str] = None) -> None:
+    def push(self, layout: content.Layout, descriptor: dict, repository: str, tag: str | None = None) -> None:
         """Pushes a manifest of a layout with everything that it names."""
         body = layout.path(descriptor["digest"]).read_bytes()
         manifest = json.loads(body)

@@ -66,7 +66,7 @@ class Streaming(BundleCase):
             imported = self.on_a_terminal(self.receiver, "import", name)
             peaks[name] = created[0], imported[0]
             self.assert_received({f"app:{name}": digest})
-        for small, large in zip(*peaks.values()):
+        for small, large in zip(*peaks.values(), strict=True):
             self.assertLess(large - small, LARGE_BYTES / 4, peaks)
         for _, shown in (created, imported):
             self.assertRegex(shown, r"\d+(\.\d+)? ?(MiB|%)")

@@ -134,7 +134,7 @@ class Runtimes(ScanningCase):
         runtimes = self.start_runtimes()
         with ThreadPoolExecutor() as pool:
             results = pool.map(lambda start: {name for name in digests if start(name) == name}, runtimes.values())
-            started = dict(zip(runtimes, results))
+            started = dict(zip(runtimes, results, strict=True))
         starters = {name: [runtime for runtime in runtimes if name in started[runtime]] for name in digests}
         self.assertEqual(starters["image"], list(runtimes))
         self.assertEqual([name for name in disguised if "-with-" not in name and not starters[name]], [])

@@ -40,7 +40,7 @@ class Client:
     def ready(self):
         return self.request("GET", "/readyz")
 
-    def negotiate(self, *protocols: str) -> "str | None":
+    def negotiate(self, *protocols: str) -> str | None:
         """Returns the protocol that the server selects from these in the TLS handshake."""
         url, tls = urlsplit(f"//{self.address}"), ssl.create_default_context(cadata=self.ca)
         tls.set_alpn_protocols(protocols)

@@ -52,7 +52,7 @@ def nginx(files):
 
 
 def traefik(files):
-    for name, text in zip(("traefik.yml", "roadstead.yml"), code_blocks("proxies.md", "## Traefik")):
+    for name, text in zip(("traefik.yml", "roadstead.yml"), code_blocks("proxies.md", "## Traefik"), strict=False):
         (files / name).write_text(localize(text, files))
     return tool("traefik"), f"--configFile={files}/traefik.yml"
 

@@ -81,7 +81,7 @@ class BuildContainer(unittest.TestCase):
     def test_commands_get_the_checkout_and_the_settings_but_no_privileges(self):
         clone = directory()
         run("cp", "-r", ".github", "deploy", clone, cwd=REPOSITORY)
-        # One image stands in for the public images of Rust, micromamba and Node.js. It cannot have their digests.
+        # One image stands in for the public images of Rust, micromamba, Node.js and Python. It cannot have their digests.
         run("sed", "-i", "s/@sha256:[0-9a-f]*//", "deploy/Dockerfile", ".github/Dockerfile", cwd=clone)
         docker("build", "--tag", BASES["BUILD_IMAGE"], "-",
                stdin=f"FROM {debian_image()}\nRUN cp /bin/true /bin/micromamba && cp /bin/true /bin/git")

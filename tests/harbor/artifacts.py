@@ -5,8 +5,9 @@ from __future__ import annotations
 import base64
 import gzip
 import json
+from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Any, Sequence
+from typing import Any
 
 from content import CONFIG, LAYER, random_bytes, sha256, to_json
 from kit.images import COSIGN_LAYER, EMPTY, SPDX, Json, descriptor, index_of, manifest_of

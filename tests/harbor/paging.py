@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import urllib.parse
-from typing import Any, Callable, Iterable, Mapping, TypeVar
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any
 
 from messages import Refusal, Request, Response, json_response
 
-Row = TypeVar("Row")
 DEFAULT_SIZE, MAX_SIZE = 10, 100
 
 
@@ -38,7 +38,7 @@ def number(request: Request, name: str, default: int) -> int:
         raise Refusal(422, f"{name} in query must be an integer") from None
 
 
-def page(
+def page[Row](
     request: Request,
     rows: Iterable[Row],
     render: Callable[[Row], Any],

@@ -3,20 +3,20 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta, timezone
-from typing import Iterator
+from datetime import UTC, datetime, timedelta
 
 from artifacts import COSIGN_BUNDLE, COSIGN_LAYER, HARBOR_SBOM, NOTATION, Manifest
 
 # Harbor reports this as the pull time of what was never pulled.
-NEVER = datetime(1, 1, 1, tzinfo=timezone.utc)
+NEVER = datetime(1, 1, 1, tzinfo=UTC)
 ACCESSORY_TYPES = {COSIGN_BUNDLE: "signature.cosign", NOTATION: "signature.notation", HARBOR_SBOM: "sbom.harbor"}
 SIGNATURE_TAG = re.compile(r"sha256-([0-9a-f]{64})\.sig")
 
 
 def now() -> datetime:
-    return datetime.now(timezone.utc)
+    return datetime.now(UTC)
 
 
 def days_ago(days: float) -> datetime:

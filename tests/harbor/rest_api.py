@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Callable, Iterable
 from operator import attrgetter, itemgetter
-from typing import Any, Callable, Iterable
+from typing import Any
 from urllib.parse import unquote
 
 import views

@@ -10,9 +10,10 @@ import collections
 import itertools
 import re
 import threading
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, Iterator, Sequence
+from typing import Any
 
 import artifacts
 import rules

@@ -134,7 +134,7 @@ class Credentials(unittest.TestCase):
         self.assertEqual(self.status(LOGIN, "Harbor-secret-2"), 200)
 
     def test_users_log_in_everywhere_and_a_file_does_not_undo_a_change(self):
-        users = [user(name, version) for name, version in zip(("ann", "bob", "cy"), SCHEMES)]
+        users = [user(name, version) for name, version in zip(("ann", "bob", "cy"), SCHEMES, strict=False)]
         self.apply(*users, user("off", disabled=True), {**SHOP, "members": [{"user": "cy", "role": "guest"}]})
         self.assertEqual([self.status(it) for it in ("ann", "bob", "cy", "off")], [200, 200, 200, 401])
         self.assertEqual(self.status("cy", "wrong"), 401)

@@ -5,14 +5,16 @@ from __future__ import annotations
 import json
 import os
 import subprocess
+from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Callable
+from typing import Any
+
+from registry import Registry
+from stage import ENDED_WITHIN
 
 from kit.images import sha256
 from kit.ports import free_address
 from kit.processes import BINARY, Result, execute
-from registry import Registry
-from stage import ENDED_WITHIN
 
 # This user has not logged in, but is on the node and trusts its certificate.
 NOBODY = "nobody"

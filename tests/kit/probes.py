@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import http.client
-from collections.abc import Collection
-from typing import Callable
+from collections.abc import Callable, Collection
 
 from gotools import Problem
-from kit.waiting import Value, until
+
+from kit.waiting import until
 
 LEADS = "\nroadstead_raft_is_leader 1\n"
 UNAVAILABLE = (OSError, http.client.HTTPException, Problem)
@@ -32,7 +32,7 @@ def responds(port: int, path: str) -> bool:
     return False
 
 
-def leader(nodes: Collection[Value], leads: Callable[[Value], bool]) -> Value:
+def leader[Value](nodes: Collection[Value], leads: Callable[[Value], bool]) -> Value:
     """Waits until a node leads, and returns it. Skips nodes that do not respond."""
 
     def find() -> list[Value]:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import contextlib
 import signal
 import subprocess
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
-from typing import Any, Callable
+from typing import Any
 
 from kit.processes import Daemon
 from kit.waiting import DEADLINE, Failure, until

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import time
-from typing import Callable, TypeVar
+from collections.abc import Callable
 
 from gotools import Problem
 
-Value = TypeVar("Value")
 # Seconds. Far above what is normal, even on an overloaded machine: reaching it means that something hangs.
 DEADLINE = 120
 
@@ -16,7 +15,7 @@ class Failure(AssertionError, Problem):
     """Fails one test, soak seed or benchmark part."""
 
 
-def until(
+def until[Value](
     what: str,
     probe: Callable[[], Value | None],
     seconds: float = DEADLINE,
@@ -39,6 +38,6 @@ def until(
         delay = min(delay * 1.5, max_delay)
 
 
-def wait_for(what: str, probe: Callable[[], Value | None], seconds: float = DEADLINE) -> Value:
+def wait_for[Value](what: str, probe: Callable[[], Value | None], seconds: float = DEADLINE) -> Value:
     """Like `until`, but also retries after a failed assertion or connection."""
     return until(what, probe, seconds, ignoring=(AssertionError, OSError), max_delay=0.3)

@@ -1,8 +1,8 @@
 """The table of cases."""
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import Callable
 
 import administration
 import archive
@@ -11,7 +11,6 @@ import ok_to_stop
 import sick_nodes
 import single_node
 import slow_links
-from cluster import Cluster, SingleNode
 from faults import (
     FAULTS,
     below_reserve,
@@ -26,6 +25,8 @@ from faults import (
 )
 from links import Link, degraded
 from unit import Unit
+
+from cluster import Cluster, SingleNode
 
 ROLES = ("leader", "follower")
 PLACES = (*ROLES, "all")

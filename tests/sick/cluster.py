@@ -219,7 +219,7 @@ class Cluster(Site):
             return [node.metrics()["roadstead_raft_leader_changes_total"] for node in self.nodes]
 
         before = totals()
-        return lambda: int(max(new - old for old, new in zip(before, totals())))
+        return lambda: int(max(new - old for old, new in zip(before, totals(), strict=True)))
 
     def wait_until_healthy(self):
         def is_healthy():

@@ -5,13 +5,14 @@ import os
 import shutil
 import signal
 import threading
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import Callable, Optional
 
-from cluster import FAKETIME, PEER_PORT, PROXY, STORE
 from harness import directory, run
 from kit.processes import BINARY
+
+from cluster import FAKETIME, PEER_PORT, PROXY, STORE
 
 
 @contextlib.contextmanager
@@ -168,7 +169,7 @@ class Fault:
     # A pattern for "NAME: CAUSE" of a condition of the node. {peer} stands for the ID of the peer.
     condition: str
     # How clients can still pull when all nodes have the fault: by "tag", by "digest", or not at all.
-    pulls_by: Optional[str] = "tag"
+    pulls_by: str | None = "tag"
     # Whether the node responds to nobody, so that HAProxy must close its connections.
     is_silent: bool = False
     may_exit: bool = False

@@ -67,7 +67,7 @@ class Catalog(dict):
     def of_platforms(self, children: list[Image]) -> Image:
         """An index with one image for each of `ARCHITECTURES`."""
         entries = []
-        for child, architecture in zip(children, ARCHITECTURES):
+        for child, architecture in zip(children, ARCHITECTURES, strict=False):
             child.is_platform = True
             platform = {"architecture": architecture, "os": "linux"}
             entries.append({**descriptor(MANIFEST, child.body), "platform": platform})

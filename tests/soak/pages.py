@@ -2,7 +2,7 @@
 
 import json
 import re
-from typing import Any, Optional
+from typing import Any
 from urllib.parse import urlencode
 
 from client import Response
@@ -12,13 +12,13 @@ from servers import Site
 PAGES_MAX = 1000
 
 
-def get(site: Site, path: str, authorization: Optional[str]) -> Response:
+def get(site: Site, path: str, authorization: str | None) -> Response:
     response = site.client.request("GET", path, headers={"Authorization": authorization})
     require(response.ok, f"{site.name}: GET {path} returned {response}")
     return response
 
 
-def items(site: Site, name: str, authorization: Optional[str], limit: int, **query: str) -> list[dict[str, Any]]:
+def items(site: Site, name: str, authorization: str | None, limit: int, **query: str) -> list[dict[str, Any]]:
     """All entries of a list of the JSON API."""
     found = []
     for _ in range(PAGES_MAX):

@@ -4,7 +4,6 @@ import datetime
 import signal
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Optional
 
 import doctor
 from failure import require
@@ -19,7 +18,7 @@ class Point:
 
     book: Book
     time: str
-    file: Optional[Path]
+    file: Path | None
     # Set by forced garbage collection, which is documented to invalidate restore points.
     may_lack_blobs: bool = False
 
@@ -48,7 +47,7 @@ def add_point(world, site, file=None):
     world.settle()
     if file:
         site.admin("cluster", "backup", file)
-    now = datetime.datetime.now(datetime.timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+    now = datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
     world.log(f"  {site.name} restore point {file.name if file else now}")
     points(world, site).append(Point(world.ledger.snapshot(site.name), now, file, is_damaged(world, site)))
     site.wait_for_archive()

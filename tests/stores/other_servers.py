@@ -58,7 +58,7 @@ def swift(store: Store) -> None:
     cache_port, *ports = store.spare_ports
     (store.directory / "node" / "d1").mkdir(parents=True)
     store.spawn(programs.system("memcached"), "-u", "nobody", "-l", "127.0.0.1", "-p", str(cache_port), "-U", "0")
-    for kind, port in zip(("account", "container", "object"), ports):
+    for kind, port in zip(("account", "container", "object"), ports, strict=False):
         builder = (programs.system("swift-ring-builder"), f"{kind}.builder")
         store.run(*builder, "create", "4", "1", "0")
         store.run(*builder, "add", f"r1z1-127.0.0.1:{port}/d1", "1")

@@ -53,7 +53,7 @@ def seaweedfs(store: Store) -> None:
         programs.prebuilt("weed"),
         *("server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false"),
         *("-master.volumeSizeLimitMB=1024", "-volume.max=100", "-s3", "-s3.config=s3.json", "-s3.port.iceberg=0"),
-        *(f"-{flag}={port}" for flag, port in zip(flags, [store.port, *store.spare_ports])),
+        *(f"-{flag}={port}" for flag, port in zip(flags, [store.port, *store.spare_ports], strict=False)),
     )
     create_bucket(admin)
     store.config = CONFIG

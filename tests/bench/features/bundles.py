@@ -76,7 +76,7 @@ def push(site, tag, old, sizes):
 
 def speed(report, directory):
     source, copy, size = content.Layout(directory / "source"), directory / "copy", mib(1024 / LAYERS)
-    source.tag(source.image_of(*zip(*(source.big_layer(size * MIB, seed) for seed in range(LAYERS)))), "1")
+    source.tag(source.image_of(*zip(*(source.big_layer(size * MIB, seed) for seed in range(LAYERS)), strict=True)), "1")
     layout = f"oci:{copy}:{NAME}:1"
     programs = {
         "roadstead": (lambda site: bundle(site, "create", NAME, "-o", copy), lambda site: bundle(site, "import", copy)),

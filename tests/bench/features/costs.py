@@ -179,7 +179,7 @@ def http2(report: Report, directory: Path) -> None:
             gets = [[encrypted.measure(server, path, version)[0] for version in versions] for _ in range(ROUNDS)]
     report.row("large push over HTTP/1.1, CPU seconds per GiB", {"roadstead": statistics.median(pushes["1.1"])}, "{:.2f}")
     judge_with_hashing(report, "large push over HTTP/2", pushes["2"], 1, 2.75)
-    old, new = map(statistics.median, zip(*gets))
+    old, new = map(statistics.median, zip(*gets, strict=True))
     report.row("blob GET over HTTP/1.1, CPU seconds per GiB", {"roadstead": old}, "{:.2f}")
     report.row("blob GET over HTTP/2, CPU seconds per GiB", {"roadstead": new}, "{:.2f}")
     report.row_at_most("blob GET over HTTP/2, CPU relative to HTTP/1.1", new / old, "{:.2f}", 1.25)

@@ -68,7 +68,7 @@ def cached(report, directory):
         paths = push(upstream, [scaled(10 * MIB)] * 3)
         pull(cache, paths)
         rounds = [(pull(upstream, paths), pull(cache, paths)) for _ in range(100)]
-    local, hit = map(statistics.median, zip(*rounds))
+    local, hit = map(statistics.median, zip(*rounds, strict=True))
     report.row("local image pull, ms", {"roadstead": local * 1000}, "{:.1f}")
     report.row("cached image pull, ms", {"roadstead": hit * 1000}, "{:.1f}")
     report.at_least("speed of a cached pull, relative to a local one", local / hit, 0.9)

@@ -13,7 +13,6 @@ from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Optional
 from urllib.parse import urlencode
 
 import bystander
@@ -67,7 +66,7 @@ def project(name: str, owner: str, **fields: object) -> Settings:
     return {"kind": "Project", "name": name, "members": [{"user": owner, "role": "owner"}], **fields}
 
 
-def write(method: str, path: str, body: bytes, kind: Optional[str] = None) -> tuple[int, bytes]:
+def write(method: str, path: str, body: bytes, kind: str | None = None) -> tuple[int, bytes]:
     return 1, authorized(request(method, path, body, kind), OWNER) + body
 
 
@@ -99,7 +98,7 @@ def apply_steps(nodes: Managed) -> Counter[tuple[float, float]]:
     steps: Counter[tuple[float, float]] = Counter()
     for number in nodes.nodes:
         buckets = sorted((float(bound) * 1000, int(total)) for bound, total in APPLY_BUCKET.findall(nodes.metrics(number)))
-        for (lower, below), (upper, total) in zip([(0.0, 0), *buckets], buckets):
+        for (lower, below), (upper, total) in zip([(0.0, 0), *buckets], buckets, strict=False):
             steps[lower, upper] += total - below
     return steps
 
@@ -172,7 +171,7 @@ class Activities:
                     worker.result()
             details.append(f"{len(passes[1]):,} and {len(passes[2]):,} images scanned")
 
-    def repeat(self, name: str, requests: list[tuple[Optional[str], str]]) -> None:
+    def repeat(self, name: str, requests: list[tuple[str | None, str]]) -> None:
         """Sends each request in turn, as (authorization, path). Only an anonymous one may be refused."""
         with Client(self.port, None) as client, self.measuring(name) as details:
             deadline, sent = time.monotonic() + duration(8), 0

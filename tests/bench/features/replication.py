@@ -255,7 +255,7 @@ def live(report, directory):
         pushes = pool.map(push_when_due, range(len(releases)))
         arrived = arrivals(sites.target, releases)
         pushed = list(pushes)
-    delays = [end - start for start, end in zip(pushed, arrived)]
+    delays = [end - start for start, end in zip(pushed, arrived, strict=False)]
     push_rate, arrival_rate = (len(releases) / (max(times) - started) for times in (pushed, arrived))
     report.row("push rule, images pushed per second", {"roadstead": push_rate}, "{:.1f}")
     report.at_least("push rule, images pushed per second", push_rate, 0.95 * PUSHES_PER_SECOND)

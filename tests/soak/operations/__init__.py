@@ -16,8 +16,8 @@ apply. Each seed enables a subset of the features, so a new feature needs only a
 
 import importlib
 import pkgutil
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Callable
 
 SKIPPED = "skipped"
 # The feature that every seed has. Its operations also run during faults.

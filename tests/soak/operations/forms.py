@@ -3,7 +3,6 @@
 import base64
 import random
 import re
-from typing import Optional
 
 import credentials
 from browser import Browser, attribute
@@ -15,7 +14,7 @@ from servers import Site
 from world import DEVELOPER, World
 
 
-def sign_in(world: World, site: Site) -> Optional[Browser]:
+def sign_in(world: World, site: Site) -> Browser | None:
     """Returns None unless the site has users."""
     if not world.authorization:
         return None
@@ -30,7 +29,7 @@ def edit(browser: Browser, path: str, fields: dict[str, str]) -> str:
 
 
 @operation("jsonapi")
-def add_and_remove_rule(world: World, rng: random.Random) -> Optional[str]:
+def add_and_remove_rule(world: World, rng: random.Random) -> str | None:
     site = rng.choice(world.sites)
     if not (browser := sign_in(world, site)):
         return SKIPPED
@@ -50,7 +49,7 @@ def add_and_remove_rule(world: World, rng: random.Random) -> Optional[str]:
 
 
 @operation("jsonapi")
-def cache_through_form(world: World, rng: random.Random) -> Optional[str]:
+def cache_through_form(world: World, rng: random.Random) -> str | None:
     site = rng.choice(world.sites)
     if not (browser := sign_in(world, site)):
         return SKIPPED
@@ -69,7 +68,7 @@ def cache_through_form(world: World, rng: random.Random) -> Optional[str]:
 
 
 @operation("jsonapi")
-def save_replication_rule(world: World, rng: random.Random) -> Optional[str]:
+def save_replication_rule(world: World, rng: random.Random) -> str | None:
     """Saving a form as it is keeps the rule, with its secret and the keys that have no field."""
     site = rng.choice(world.sites)
     rules = [it for it in world.resources(site) if it["kind"] == "ReplicationRule"]
@@ -86,7 +85,7 @@ def save_replication_rule(world: World, rng: random.Random) -> Optional[str]:
 
 
 @operation("jsonapi")
-def free_space_through_form(world: World, rng: random.Random) -> Optional[str]:
+def free_space_through_form(world: World, rng: random.Random) -> str | None:
     site = rng.choice(world.sites)
     if is_paused(world, site) or not (browser := sign_in(world, site)):
         return SKIPPED
@@ -102,7 +101,7 @@ def free_space_through_form(world: World, rng: random.Random) -> Optional[str]:
 
 
 @operation("jsonapi")
-def repeat_robot_forms(world: World, rng: random.Random) -> Optional[str]:
+def repeat_robot_forms(world: World, rng: random.Random) -> str | None:
     """The client takes the nodes in turn, so each repetition of a form reaches another one."""
     site = rng.choice(world.sites)
     if not (browser := sign_in(world, site)):
@@ -127,7 +126,7 @@ def repeat_robot_forms(world: World, rng: random.Random) -> Optional[str]:
 
 
 @operation("jsonapi")
-def add_and_remove_administrator(world: World, rng: random.Random) -> Optional[str]:
+def add_and_remove_administrator(world: World, rng: random.Random) -> str | None:
     """Only a name that has an account enters the group, and every node follows the group immediately."""
     site = rng.choice(world.sites)
     if not (browser := sign_in(world, site)):

@@ -5,7 +5,6 @@ import http.client
 import random
 import socket
 from collections.abc import Iterator
-from typing import Optional
 
 import credentials
 import crowd
@@ -135,7 +134,7 @@ def require_lists(team: Team, expected: list[str]) -> None:
 
 
 @operation("trash")
-def page_through_trash(world: World, rng: random.Random) -> Optional[str]:
+def page_through_trash(world: World, rng: random.Random) -> str | None:
     """Small pages add up to the whole list, which has every tag that the ledger knows to be restorable."""
     if not (found := any_trash(world, rng)):
         return SKIPPED
@@ -156,7 +155,7 @@ def page_through_trash(world: World, rng: random.Random) -> Optional[str]:
 
 
 @operation("projects", weight=2)
-def browse_as_member(world: World, rng: random.Random) -> Optional[str]:
+def browse_as_member(world: World, rng: random.Random) -> str | None:
     """A member's lists have each repository of their projects that has a tag in the ledger, and none of other projects."""
     sites = [it for it in world.sites if any(projects.roles(world, it).values())]
     if not (sites := [it for it in sites if not projects.member(world, it).get("is_disabled")]):

@@ -64,7 +64,7 @@ def copy_platforms(world: World, rng: random.Random) -> str | None:
         return SKIPPED
     if "plant" not in world.notes:
         world.notes["plant"] = Plant(world)
-    plant, children = world.notes["plant"], dict(zip(ARCHITECTURES, index.children))
+    plant, children = world.notes["plant"], dict(zip(ARCHITECTURES, index.children, strict=False))
     plant.indexes[tag] = index
     # A rule's password needs the key file.
     ways = [by_bundle, by_rule] if "settings" in world.features or not world.authorization else [by_bundle]

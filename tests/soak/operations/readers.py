@@ -5,7 +5,6 @@ import random
 import threading
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from typing import Optional
 
 import credentials
 import writes
@@ -27,7 +26,7 @@ def fetch(site: Site, repository: str, blob: bytes) -> None:
 
 
 @operation("cache")
-def pull_blob_alone(world: World, rng: random.Random) -> Optional[str]:
+def pull_blob_alone(world: World, rng: random.Random) -> str | None:
     """The blob is held for the cache's `ttl`, and is served while the upstream is down."""
     site = rng.choice(world.sites)
     blob, cached = rng.randbytes(rng.choice([100, 100_000])), f"{CACHE_PREFIX}/{BOTTLES}"
@@ -78,7 +77,7 @@ def fetch_without_length(world: World, rng: random.Random) -> None:
 
 
 @operation("access")
-def watch(world: World, rng: random.Random) -> Optional[str]:
+def watch(world: World, rng: random.Random) -> str | None:
     """A node records pulls in order, so the watcher's read would be recorded no later than the pull after it."""
     site = rng.choice(world.sites)
     watched, pulled = world.ledger.images.image(rng), world.ledger.images.image(rng)
@@ -90,7 +89,7 @@ def watch(world: World, rng: random.Random) -> Optional[str]:
         if not site.client.send(node.address, "GET", f"/v2/{repository}/manifests/{image.digest}", None, headers).ok:
             return SKIPPED
 
-    def pull_times() -> Optional[dict]:
+    def pull_times() -> dict | None:
         images = site.json("image", "list", repository, "--limit=0")["images"]
         times = {it["digest"]: it["pulled_at_unix_ms"] for it in images}
         return times if times[pulled.digest] else None

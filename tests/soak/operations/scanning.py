@@ -248,7 +248,7 @@ def expect_platform(world: World, site: Site, index: Image, stopped: Image, resu
     with runtime_account(world, site) as headers:
         response = site.client.request("GET", f"/v2/{REPOSITORY}/manifests/{INDEX_TAG}", headers=headers)
         require(response.status == (403 if has_finding else 200), f"{name}: the index gets {response}")
-        for architecture, child in zip(ARCHITECTURES, index.children):
+        for architecture, child in zip(ARCHITECTURES, index.children, strict=False):
             status = STATUS_OF_RESULT[result if child is stopped else "allowed"]
             for _ in site.nodes:
                 response = site.client.request("GET", f"/v2/{REPOSITORY}/manifests/{child.digest}", headers=headers)

@@ -141,7 +141,7 @@ def check_replication(world, rng):
     # The rule keeps running, so only what holds both before and after the check counts.
     before = compare(world, flow)
     result = check(world, flow)
-    missing, whole = (first & second for first, second in zip(before, compare(world, flow)))
+    missing, whole = (first & second for first, second in zip(before, compare(world, flow), strict=True))
     named = {event["target"] for event in events(result) if event["action"] == "differs"}
     require(missing <= named, f"the check of {flow.name} does not name {missing - named}: {result.output}")
     require(not whole & named, f"the check of {flow.name} names {whole & named}, which {target.name} has: {result.output}")

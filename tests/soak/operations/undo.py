@@ -4,7 +4,7 @@ import html
 import random
 import re
 import time
-from typing import Any, Optional
+from typing import Any
 
 import writes
 from browser import Browser
@@ -38,7 +38,7 @@ def press(world: World, site: Site, browser: Browser, page: str, label: str, sel
 
 
 @operation(FEATURE, weight=2)
-def delete_and_undo(world: World, rng: random.Random) -> Optional[str]:
+def delete_and_undo(world: World, rng: random.Random) -> str | None:
     if not (found := choose_image(world, rng)) or not (browser := sign_in(world, found[0])):
         return SKIPPED
     site, repository, image = found
@@ -70,7 +70,7 @@ def delete_and_undo(world: World, rng: random.Random) -> Optional[str]:
 
 
 @operation(FEATURE)
-def restore_run_in_ui(world: World, rng: random.Random) -> Optional[str]:
+def restore_run_in_ui(world: World, rng: random.Random) -> str | None:
     if not places(world):
         return SKIPPED
     site, _ = rng.choice(places(world))
@@ -86,7 +86,7 @@ def restore_run_in_ui(world: World, rng: random.Random) -> Optional[str]:
 
 
 @operation(FEATURE, weight=2)
-def roll_back_tag(world: World, rng: random.Random) -> Optional[str]:
+def roll_back_tag(world: World, rng: random.Random) -> str | None:
     """A rollback is a push, so the ledger then expects the earlier image here and at the targets of rules."""
     site = rng.choice(world.sites)
     if not (browser := sign_in(world, site)):

@@ -5,7 +5,6 @@ import random
 import threading
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from typing import Optional
 
 import writes
 from failure import require, until
@@ -54,13 +53,13 @@ def receiver(world: World, rejected: str) -> Iterator[tuple[str, list[str]]]:
 
 
 @operation("settings", weight=2)
-def skip_rejected_event(world: World, rng: random.Random) -> Optional[str]:
+def skip_rejected_event(world: World, rng: random.Random) -> str | None:
     """The answer to a rejected event is shown without secrets, and a skip releases the next event."""
     site = rng.choice(world.sites)
     bad, good = (f"{kind}-{rng.getrandbits(32):x}" for kind in ("rejected", "accepted"))
     chosen = rng.choice(["harbor", "cloudevents", "slack", "teams"])
 
-    def answer() -> Optional[str]:
+    def answer() -> str | None:
         deliveries = site.json("webhook", "deliveries", NAME)["deliveries"]
         return next((it["error"] for it in deliveries if it["tag"] == bad and it["status"] == 400), None)
 
