@@ -371,7 +371,7 @@ fn check(path: Option<PathBuf>) -> ExitCode {
         Err(error) => return config_error(&error),
     };
     for warning in &loaded.warnings {
-        write_line(io::stderr(), &format!("warning: {warning}"));
+        print_warning(warning);
     }
     let board = Board::default();
     if let Err(message) = Policy::of(&loaded.config).and_then(|_| Backend::load(&board, &loaded)) {
@@ -422,7 +422,7 @@ fn note_implicit_file() {
 
 fn config_error(error: &ConfigError) -> ExitCode {
     for warning in error.warnings() {
-        write_line(io::stderr(), &format!("warning: {warning}"));
+        print_warning(warning);
     }
     print_error(&error.to_string());
     ExitCode::from(3)
@@ -437,14 +437,14 @@ fn write_line(mut out: impl Write, text: &str) -> ExitCode {
 }
 
 fn print_error(message: &str) {
-    write_line(io::stderr(), &format!("roadstead: {message}"));
+    print_note(&format!("roadstead: {message}"));
 }
 
 /// Says what a command is doing, apart from its output.
 fn print_note(message: &str) {
-    write_line(io::stderr(), message);
+    let _ = write_line(io::stderr(), message);
 }
 
 fn print_warning(message: &str) {
-    write_line(io::stderr(), &format!("warning: {message}"));
+    print_note(&format!("warning: {message}"));
 }

@@ -9,6 +9,9 @@
 
 use std::any::Any;
 
+// Cargo.toml explains why these are dependencies of the library.
+use {proptest as _, stateright as _};
+
 pub mod archive;
 pub mod balancer;
 pub mod bucket;

@@ -83,7 +83,11 @@ pub fn check(directory: &Path, input: &[u8]) -> bool {
 
 /// Compares whole sectors first, because an instrumented loop over bytes would dominate the run.
 fn common_prefix(left: &[u8], right: &[u8]) -> usize {
-    let sectors = left.chunks_exact(SECTOR).zip(right.chunks_exact(SECTOR));
+    let sectors = left
+        .as_chunks::<SECTOR>()
+        .0
+        .iter()
+        .zip(right.as_chunks::<SECTOR>().0);
     let start = SECTOR * sectors.take_while(|(a, b)| a == b).count();
     let bytes = left[start..].iter().zip(&right[start..]);
     start + bytes.take_while(|(a, b)| a == b).count()

@@ -138,7 +138,7 @@ mod tests {
             let view = Echo::default();
             let mut cache = RowCache::new(usize::MAX);
             let memo = Memo::new(&view, &mut cache);
-            for key in [b'a', b'b', b'a'].map(|it| vec![it; bytes]) {
+            for key in b"aba".map(|it| vec![it; bytes]) {
                 assert_eq!(memo.get(table, &key).unwrap(), Some(key));
             }
             assert_eq!(view.0.get(), reads);

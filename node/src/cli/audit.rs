@@ -1,7 +1,5 @@
 //! `roadstead audit`: search the audit log.
 
-use std::io;
-
 use clap::{Args, Subcommand};
 use roadstead_proto::rpc::events::events_client::EventsClient;
 use roadstead_proto::rpc::events::{AuditEntry, AuditPage, ListAuditEntriesRequest};
@@ -9,9 +7,9 @@ use serde_json::json;
 use tonic::{Response, Status};
 
 use super::format::time;
+use super::print_note;
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::table::{Table, left};
-use super::write_line;
 use crate::base::format::parse_time;
 use crate::content::audit::{Row, Rows, Search, Sentence, is_scanner};
 
@@ -152,7 +150,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
         until_unix_ms: until,
     };
     for note in search.notes(page.begins_at_unix_ms, is_empty) {
-        write_line(io::stderr(), &format!("note: {note}"));
+        print_note(&format!("note: {note}"));
     }
     Ok(())
 }
@@ -215,10 +213,9 @@ pub(super) fn print_page(output: Output, page: &AuditPage, table: &Table) -> Res
     let document = json!({ "entries": page.entries, "next": page.next });
     print_either(output, &document, &table.to_string())?;
     if let Some(next) = page.next {
-        write_line(
-            io::stderr(),
-            &format!("for older entries, add --before {next}; --limit 0 lists all"),
-        );
+        print_note(&format!(
+            "for older entries, add --before {next}; --limit 0 lists all"
+        ));
     }
     Ok(())
 }

@@ -9,7 +9,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
-use std::{env, io, thread};
+use std::{env, thread};
 
 use clap::builder::BoolishValueParser;
 use clap::{Arg, ArgAction, Args};
@@ -21,8 +21,8 @@ use rustix::process::{Signal, geteuid, getpid, kill_process};
 
 use super::collection::run::{consequences, force};
 use super::limits::{STARTUP_POLL, VERIFICATION_WAIT};
+use super::print_note;
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print};
-use super::write_line;
 use crate::base::error::{CollectionError, with_causes};
 use crate::base::store::location;
 use crate::base::task::spawn_blocking;
@@ -89,7 +89,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let Some(cluster_id) = cluster_id(&loaded).await? else {
         // The exit code stays 0, because a scheduled job can run before the node's first start.
         if loaded.source.file.is_none() {
-            write_line(io::stderr(), NO_FILE_WARNING);
+            print_note(NO_FILE_WARNING);
         }
         let store = location(&config.storage.driver);
         return inform(&format!(

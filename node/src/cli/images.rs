@@ -3,8 +3,6 @@
 mod block;
 mod copy;
 
-use std::io;
-
 use clap::{Args, Subcommand};
 use roadstead_proto::rpc::admin::browse_client::BrowseClient;
 use roadstead_proto::rpc::admin::images_client::ImagesClient;
@@ -19,7 +17,7 @@ use super::browse::{self, TagList};
 use super::format::{count, size, time};
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::table::{Table, left, right};
-use super::{prompt, write_line};
+use super::{print_note, prompt};
 use crate::manage::browse::{present, short_digest};
 
 #[derive(Debug, Args)]
@@ -295,7 +293,7 @@ async fn delete(
             ..request.clone()
         })
         .await?;
-        write_line(io::stderr(), &describe(&plan, true));
+        print_note(&describe(&plan, true));
         prompt::require(false, "Delete these images?")?;
         // A tag may move while the operator reads the list.
         request.images = plan

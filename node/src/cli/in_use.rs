@@ -15,6 +15,7 @@ use serde_json::json;
 
 use super::audit::or_dash;
 use super::format::{count, time};
+use super::print_note;
 use super::prompt::Confirmation;
 use super::remote::{CliError, EXIT_CODES, Node, Options, print_either};
 use super::table::Table;
@@ -189,7 +190,7 @@ pub(super) async fn warn_of_awaited(node: &Node) -> bool {
              their untagged images and what retention moved to the trash. To stop waiting, run \
              `roadstead in-use delete {name}`; its images then lose their protection"
         );
-        super::write_line(io::stderr(), &warning);
+        print_note(&warning);
     }
     !sources.is_empty()
 }

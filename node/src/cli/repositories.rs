@@ -18,7 +18,7 @@ use super::format::time;
 use super::progress;
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print, print_event, print_json};
 use super::table::Table;
-use super::{print_error, write_line};
+use super::{print_error, print_note};
 use crate::admin::limits::ADMINISTRATION_PAGE;
 
 #[derive(Debug, Args)]
@@ -156,7 +156,7 @@ pub(super) fn print_page(
             print(table)?;
             if let Some(last) = last {
                 let more = format!("more results available; continue with --last {last}");
-                write_line(io::stderr(), &more);
+                print_note(&more);
             }
             Ok(())
         }
@@ -244,10 +244,10 @@ async fn delete(mut node: Node, output: Output, name: String, purge: bool) -> Re
 async fn purge_trash(node: &mut Node, output: Output, name: &str) -> Result<bool, CliError> {
     match super::trash::purge(node, output, name, false).await {
         Ok(totals) => {
-            write_line(
-                io::stderr(),
-                &format!("trash: {}", super::trash::purge_text(&totals, false)),
-            );
+            print_note(&format!(
+                "trash: {}",
+                super::trash::purge_text(&totals, false)
+            ));
             Ok(true)
         }
         Err(error) if error.is_not_found() => Ok(false),

@@ -1,6 +1,5 @@
 //! `roadstead robot`: manages robot accounts.
 
-use std::io;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -17,7 +16,7 @@ use super::audit::or_dash;
 use super::format::time;
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::table::Table;
-use super::{prompt, write_line};
+use super::{print_warning, prompt};
 use crate::auth::robots::parse_grant;
 use crate::config::ROBOT_PREFIX;
 use crate::manage::resources::expiry::overlap_warning;
@@ -233,7 +232,7 @@ pub(super) fn print_renewal(
 
 fn print_credential(output: Output, credential: &RobotCredential) -> Result<(), CliError> {
     if !credential.warning.is_empty() {
-        write_line(io::stderr(), &format!("warning: {}", credential.warning));
+        print_warning(&credential.warning);
     }
     let mut table = Table::of_fields();
     table.field("username", &credential.username);

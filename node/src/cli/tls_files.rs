@@ -1,6 +1,5 @@
 //! The part of `roadstead config check` that opens certificates and keys.
 
-use std::io;
 use std::path::PathBuf;
 
 use roadstead_cluster::conditions::Board;
@@ -11,7 +10,7 @@ use tokio::time::timeout;
 use tonic::codegen::Service;
 
 use super::limits::CONNECT_TIMEOUT;
-use super::write_line;
+use super::print_note;
 use crate::base::net::tls::Acceptor;
 use crate::config::{Address, CertificateSource, DataDirectory, NodeConfig};
 
@@ -81,6 +80,6 @@ fn all_exist<'a>(setting: &str, paths: impl IntoIterator<Item = &'a PathBuf>) ->
         "warning: {setting} was not checked, because {} does not exist",
         missing.display()
     );
-    write_line(io::stderr(), &warning);
+    print_note(&warning);
     false
 }

@@ -1,7 +1,5 @@
 //! `roadstead trash`: lists, restores and purges deleted content.
 
-use std::io;
-
 use clap::{Args, Subcommand};
 use roadstead_proto::rpc::admin::restore_from_trash_request::Selection;
 use roadstead_proto::rpc::admin::trash_client::TrashClient;
@@ -16,7 +14,7 @@ use super::browse::{self, Limit, page_limit};
 use super::format::{age, count, size, time};
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::table::{Table, left, right};
-use super::{progress, prompt, write_line};
+use super::{print_note, progress, prompt};
 use crate::manage::browse::{present, short_digest};
 
 const HOLD_NOTE: &str = "note: retention skips restored images only for `gc.trash` (48 hours by \
@@ -99,7 +97,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
         } => {
             if !yes && !dry_run {
                 let estimate = purge(&node, output, &target, true).await?;
-                write_line(io::stderr(), &purge_text(&estimate, true));
+                print_note(&purge_text(&estimate, true));
                 prompt::require(false, "This cannot be undone. Continue?")?;
             }
             let totals = purge(&node, output, &target, dry_run).await?;
@@ -268,7 +266,7 @@ async fn restore(
         super::print_warning(warning);
     }
     if output == Output::Table && totals.tags + totals.manifests > 0 {
-        write_line(io::stderr(), HOLD_NOTE);
+        print_note(HOLD_NOTE);
     }
     match totals.problem_count {
         0 => Ok(()),

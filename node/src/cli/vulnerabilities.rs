@@ -421,7 +421,7 @@ fn show_status(status: &ScanStatus) -> (Value, String) {
             "no scanner has connected; start `roadstead scanner`, or read its log".to_owned();
     }
     let (failures, listed) = show_scans(&status.failures);
-    sections.extend(Some(listed).filter(|_| !status.failures.is_empty()));
+    sections.extend((!status.failures.is_empty()).then_some(listed));
     let document = json!({
         "waiting": status.waiting,
         "running": status.running,

@@ -142,7 +142,7 @@ async fn region_and_credentials(
         (Some(region), Some(credentials)) => return Ok((region, credentials)),
         missing => missing,
     };
-    let mut loader = aws_config::defaults(BehaviorVersion::v2026_01_12()).http_client(http.clone());
+    let mut loader = aws_config::defaults(behavior()).http_client(http.clone());
     if let Some(region) = &region {
         loader = loader.region(Region::new(region.clone()));
     }
@@ -154,6 +154,14 @@ async fn region_and_credentials(
     let credentials = credentials.or_else(|| found.credentials_provider());
     let credentials = credentials.ok_or_else(|| no_credentials(None))?;
     Ok((region, credentials))
+}
+
+#[expect(
+    deprecated,
+    reason = "later versions give up sooner on a failing store, and add a read timeout to ours"
+)]
+fn behavior() -> BehaviorVersion {
+    BehaviorVersion::v2026_01_12()
 }
 
 pub(super) fn retries(attempts: u32) -> RetryConfig {
@@ -169,7 +177,7 @@ fn builder(options: &Options, region: &str) -> Result<Builder> {
         .operation_attempt_timeout(STORE_ATTEMPT_TIME)
         .operation_timeout(STORE_OPERATION_TIME);
     let mut builder = Builder::new()
-        .behavior_version(BehaviorVersion::v2026_01_12())
+        .behavior_version(behavior())
         .force_path_style(options.force_path_style)
         .use_dual_stack(options.use_dual_stack)
         .accelerate(options.accelerate)

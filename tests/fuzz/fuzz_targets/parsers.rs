@@ -6,6 +6,8 @@ use std::path::Path;
 use std::sync::LazyLock;
 use std::{env, fs};
 
+#[cfg(not(fuzzing))]
+use roadstead as _;
 #[cfg(fuzzing)]
 use roadstead::fuzzing::{check, seeds};
 

@@ -199,11 +199,10 @@ fn restores_a_cluster_from_its_last_surviving_node() {
         there.push_image(&format!("t{number}"), number as u64);
     }
     group.check_convergence(LONG).expect("they agree");
-    for node in 0..3 {
-        group.nodes[node].kill();
-        if node != last {
-            fs::remove_dir_all(group.nodes[node].directory().join("metadata"))
-                .expect("it is there");
+    for (index, node) in group.nodes.iter_mut().enumerate() {
+        node.kill();
+        if index != last {
+            fs::remove_dir_all(node.directory().join("metadata")).expect("it is there");
         }
     }
     let file = group.directory().join("backup");

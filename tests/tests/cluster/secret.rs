@@ -6,7 +6,7 @@ use std::sync::Arc;
 use roadstead_tests::cli::CliOutput;
 use roadstead_tests::process;
 use roadstead_tests::receiver::Receiver;
-use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use rustls::{ServerConnection, StreamOwned};
 use serde_json::{Value, json};
 
 #[test]
@@ -18,10 +18,8 @@ fn secret_is_sent_only_to_the_trusted_server_and_may_exist() {
     for name in ["token", "namespace", "ca", "certificate", "key"] {
         write(name, &format!("{name}\n"));
     }
-    let config = ServerConfig::builder()
-        .with_no_client_auth()
-        .with_single_cert(vec![issued.cert.into()], issued.signing_key.into());
-    let config = Arc::new(config.unwrap());
+    let config = roadstead_tests::tls::server_config(issued.cert.into(), issued.signing_key.into());
+    let config = Arc::new(config);
     let server = Receiver::start_with(201, move |stream| {
         StreamOwned::new(ServerConnection::new(Arc::clone(&config)).unwrap(), stream)
     });

@@ -49,12 +49,12 @@ fn rolling_restart_behind_a_load_balancer_fails_no_request() {
                 })
             })
             .collect();
-        for node in 0..3 {
+        for node in &mut group.nodes {
             let before = done.load(Ordering::Acquire);
             // Wait as an operator would. Continuing before the load balancer sees the previous node
             // as up would leave two nodes out of rotation.
             balancer.wait_until_all_up();
-            group.nodes[node].restart();
+            node.restart();
             until("clients go on", LONG, || {
                 let is_stopped = workers.iter().any(thread::ScopedJoinHandle::is_finished);
                 let is_on = done.load(Ordering::Acquire) > before + 5;

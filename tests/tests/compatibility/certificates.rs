@@ -16,7 +16,7 @@ use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Group, Registry, Setup};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use rustls::{ServerConnection, StreamOwned};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -105,10 +105,7 @@ impl Files {
         before_handshake: impl Fn() + Send + 'static,
     ) -> (Receiver, String) {
         let (certificate, key) = self.load(name);
-        let mut config = ServerConfig::builder()
-            .with_no_client_auth()
-            .with_single_cert(vec![certificate], key)
-            .expect("a matching key");
+        let mut config = roadstead_tests::tls::server_config(certificate, key);
         config.alpn_protocols = vec![protocol.into()];
         let config = Arc::new(config);
         let receiver = Receiver::start_with(200, move |stream| {

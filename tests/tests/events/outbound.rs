@@ -6,7 +6,7 @@ use std::sync::Arc;
 use roadstead_tests::receiver::Receiver;
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, Setup};
-use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use rustls::{ServerConnection, StreamOwned};
 use serde_json::json;
 use tempfile::NamedTempFile;
 
@@ -18,10 +18,8 @@ fn https() -> (Receiver, String, NamedTempFile) {
         rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");
     let ca = NamedTempFile::new().expect("a temporary file");
     fs::write(&ca, issued.cert.pem()).expect("a writable file");
-    let config = ServerConfig::builder()
-        .with_no_client_auth()
-        .with_single_cert(vec![issued.cert.into()], issued.signing_key.into());
-    let config = Arc::new(config.expect("a valid key"));
+    let config = roadstead_tests::tls::server_config(issued.cert.into(), issued.signing_key.into());
+    let config = Arc::new(config);
     let receiver = Receiver::start_with(200, move |stream| {
         let session = ServerConnection::new(Arc::clone(&config));
         StreamOwned::new(session.expect("a TLS session"), stream)

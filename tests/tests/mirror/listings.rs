@@ -97,7 +97,7 @@ fn one_more_referrer_costs_the_same_among_many() {
     let cost = |numbers: std::ops::Range<usize>| {
         for number in numbers {
             let referrer = note(&number.to_string()).with("subject", image.descriptor());
-            put(&app, referrer.digest().as_str(), referrer.clone());
+            put(&app, referrer.digest().as_str(), referrer);
         }
         link.clear_requests();
         assert_eq!(changes(&sites[0]), ["copy app:v1"]);

@@ -283,7 +283,7 @@ fn limited_source(allowance: &Arc<AtomicUsize>) -> Scripted {
     let (source, allowance) = (Scripted::start(Reply::status(404)), Arc::clone(allowance));
     source.script(move |request| {
         let spend = |left: usize| left.checked_sub(1);
-        let spent = allowance.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend);
+        let spent = allowance.try_update(Ordering::Relaxed, Ordering::Relaxed, spend);
         let last = request.line.rsplit('/').next().unwrap_or_default();
         let is_named = |it: &&String| *it == last || note(it).digest().as_str() == last;
         match names.iter().find(is_named) {

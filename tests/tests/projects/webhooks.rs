@@ -54,7 +54,8 @@ fn rejected(visitor: &mut Visitor, page: &str, tag: &str) -> String {
         let is_shown = page.contains(&format!("wait for push shop/web:{tag}."));
         assert!(!is_shown || page.contains(ANSWER) && !page.contains("tag <script>"));
         let (_, rest) = page.split_once(r#"name="position" value=""#)?;
-        Some(rest.split('"').next()?.to_owned()).filter(|_| is_shown)
+        let position = rest.split('"').next()?;
+        is_shown.then(|| position.to_owned())
     })
 }
 

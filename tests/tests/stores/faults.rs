@@ -62,7 +62,7 @@ impl Worker<'_> {
         let take = |left: usize| left.checked_sub(1);
         while self
             .left
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, take)
+            .try_update(Ordering::AcqRel, Ordering::Acquire, take)
             .is_ok()
         {
             let blob = self.rng.pick(&self.blobs).cloned();

@@ -259,5 +259,5 @@ fn state_with_a_gap_between_write_ahead_logs_is_rebuilt() {
     };
     assert_eq!(open(&|_log| {}), (Some(3), 3));
     assert_eq!(open(&|log| log.truncate(earlier.length())), (None, 0));
-    assert_eq!(open(&|log| log.truncate(0)), (None, 0));
+    assert_eq!(open(&|log| log.clear()), (None, 0));
 }

@@ -82,7 +82,8 @@ impl ServiceAccount {
         };
         let mut turn = None;
         if !is_proven() {
-            turn = Some(self.trial.lock().await).filter(|_| !is_proven());
+            let trial = self.trial.lock().await;
+            turn = (!is_proven()).then_some(trial);
         }
         let mut wrong = lock(&self.wrong);
         wrong.take_if(|wrong| wrong.fingerprint != current);

@@ -206,7 +206,9 @@ mod tests {
         std::fs::write(file.path(), certificate.pem() + &key.serialize_pem()).unwrap();
         let mut roots = RootCertStore::empty();
         roots.add(certificate.der().clone()).unwrap();
-        let client = ClientConfig::builder()
+        let client = ClientConfig::builder_with_provider(default_provider().into())
+            .with_safe_default_protocol_versions()
+            .unwrap()
             .with_root_certificates(roots)
             .with_client_auth_cert(vec![certificate.into()], key.into());
         let connector = TlsConnector::from(Arc::new(client.unwrap()));

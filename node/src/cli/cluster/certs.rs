@@ -21,7 +21,7 @@ use x509_parser::parse_x509_certificate;
 
 use crate::cli::limits::{CA_DAYS, CERTIFICATE_DAYS};
 use crate::cli::remote::{CliError, print};
-use crate::cli::{print_warning, write_line};
+use crate::cli::{print_note, print_warning};
 use crate::config::text::decode;
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -253,8 +253,7 @@ fn authority(folder: &Path) -> Result<Authority, Box<dyn Error>> {
     }
     let (authority, issued) = Authority::generate("cluster")?;
     save(&files, &issued)?;
-    write_line(
-        io::stderr(),
+    print_note(
         "created a new CA; to issue certificates for an existing cluster, pass its CA with --ca",
     );
     Ok(authority)

@@ -2,7 +2,6 @@
 
 mod report;
 
-use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -18,7 +17,7 @@ use crate::base::format::{age, parse_time};
 use crate::base::integrity::divergence;
 use crate::cli::limits::MISSING_SHOWN;
 use crate::cli::remote::{CliError, Output};
-use crate::cli::{load, print_error, progress, prompt, write_line};
+use crate::cli::{load, print_error, print_note, progress, prompt};
 use crate::maintenance::archive::backup_file::Backup;
 use crate::maintenance::archive::limits::owner_timeout;
 use crate::maintenance::verify::{Event, Report};
@@ -170,7 +169,7 @@ async fn follow(mut events: mpsc::Receiver<Event>, bar: &ProgressBar) {
     while let Some(event) = events.recv().await {
         if matches!(event, Event::Progress(explicit::WAITING, _)) && !has_announced {
             // The spinner is hidden in scripts, where the wait would look like a hang.
-            bar.suspend(|| write_line(io::stderr(), &waiting_notice()));
+            bar.suspend(|| print_note(&waiting_notice()));
             has_announced = true;
         }
         match event {

@@ -1,6 +1,5 @@
 //! `roadstead gc run`: runs one regular or forced GC cycle and reports the remaining garbage.
 
-use std::io;
 use std::time::Duration;
 
 use clap::Args;
@@ -16,7 +15,7 @@ use tonic::{Response, Status, Streaming};
 use super::{collected_text, progress_json, run_table};
 use crate::cli::format::{age, count, size};
 use crate::cli::remote::{CliError, Node, Output, print, print_event};
-use crate::cli::{in_use, progress, write_line};
+use crate::cli::{in_use, print_note, progress};
 use crate::maintenance::space::{self, Space};
 
 #[derive(Debug, Args)]
@@ -64,7 +63,7 @@ pub(super) async fn run(
         delete_untagged,
         ..FreeSpaceRequest::default()
     };
-    write_line(io::stderr(), &consequences(request));
+    print_note(&consequences(request));
     if !yes && !dry_run {
         return Err(CliError::usage(
             "nothing was deleted; pass `--yes` to continue or `--dry-run` for an estimate",

@@ -3,7 +3,7 @@
 //! It has only the fields that are listed here, and never the configuration or the environment.
 
 use std::fs::OpenOptions;
-use std::io::{self, Write};
+use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
@@ -14,8 +14,8 @@ use serde_json::{Value, json};
 
 use super::Facts;
 use crate::cli::cluster::status;
+use crate::cli::print_note;
 use crate::cli::remote::CliError;
-use crate::cli::write_line;
 
 /// Captures the scheme and the host of a URL. Its user, path and query can all be secret.
 const URL: &str = r#"([a-zA-Z][a-zA-Z0-9+.-]*://)(?:[^/\s"]*@)?([^/?#\s"]*)[^\s"]*"#;
@@ -30,7 +30,7 @@ pub(super) fn write(path: &Path, facts: &Facts, report: &Value) -> Result<(), Cl
     file.and_then(|mut file| file.write_all(format!("{bundle:#}\n").as_bytes()))
         .map_err(|error| CliError::general(format!("cannot write {}: {error}", path.display())))?;
     let notice = format!("support bundle written to {}", path.display());
-    write_line(io::stderr(), &notice);
+    print_note(&notice);
     Ok(())
 }
 

@@ -1,14 +1,13 @@
 //! Shows the progress and the report of `--images` and `--check`.
 
 use std::cell::RefCell;
-use std::io;
 
 use tokio::time::{Instant, sleep};
 
 use super::Arguments;
 use crate::base::agent::IMPORT_AGENT;
 use crate::cli::remote::{CliError, Node, Options, Output, print_either};
-use crate::cli::{progress, write_line};
+use crate::cli::{print_note, progress};
 use crate::client::harbor::api::Harbor;
 use crate::client::harbor::images::{self, Step};
 use crate::client::harbor::limits::PROGRESS_INTERVAL;
@@ -66,7 +65,7 @@ async fn show_progress<T>(step: &Step<'_>, output: Output) -> T {
         {
             let done = step.bar.position();
             let total = step.bar.length().unwrap_or(0);
-            write_line(io::stderr(), &format!("{done}/{total} projects. {text}"));
+            print_note(&format!("{done}/{total} projects. {text}"));
             logged = Instant::now();
         }
         step.bar.set_message(text);

@@ -235,7 +235,7 @@ impl Files {
 
     fn spend(&self, bytes: u64) -> bool {
         let (order, spend) = (Ordering::Relaxed, |left: u64| left.checked_sub(bytes));
-        self.allowance.fetch_update(order, order, spend).is_ok()
+        self.allowance.try_update(order, order, spend).is_ok()
     }
 
     /// Fails unless a file has this size and digest.

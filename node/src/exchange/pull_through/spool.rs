@@ -53,7 +53,7 @@ impl Spools {
             let limit = bytes_max.min(disk.f_bavail.saturating_mul(disk.f_frsize) / 3);
             let reserve = |bytes: u64| bytes.checked_add(size).filter(|total| *total <= limit);
             let fits = reserved
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, reserve)
+                .try_update(Ordering::Relaxed, Ordering::Relaxed, reserve)
                 .is_ok();
             Ok(fits.then(|| {
                 Arc::new(Spool {

@@ -211,7 +211,7 @@ impl<'a> Comparison<'a> {
         if !self.examined.insert(digest) {
             return false;
         }
-        let puller = Some(self.terms.rule.name.as_str()).filter(|_| !self.is_push());
+        let puller = (!self.is_push()).then_some(self.terms.rule.name.as_str());
         let members = self.listed.members(digest);
         let differs = members
             .iter()
@@ -368,7 +368,7 @@ impl<'a> Comparison<'a> {
         let (Listed { source, target, .. }, rule) = (self.listed, self.terms.rule);
         let may_have =
             |subject: &Digest| !target.is_complete() || target.manifest(subject).is_some();
-        let puller = Some(rule.name.as_str()).filter(|_| !self.is_push());
+        let puller = (!self.is_push()).then_some(rule.name.as_str());
         for (name, entry) in &source.entries {
             let mut work = match name {
                 _ if self.covered.contains(name) => continue,

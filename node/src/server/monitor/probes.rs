@@ -73,7 +73,7 @@ impl Probe {
         guard: StoreGuard,
         writes: Arc<Writes>,
     ) -> Self {
-        let writes = Some(writes).filter(|_| !environment.config.storage.is_read_only);
+        let writes = (!environment.config.storage.is_read_only).then_some(writes);
         Self::start(environment, PROBE_GRACE, move || {
             // Abandoning a call to a hanging mount would leak a thread each time.
             let limit = if guard.store().is_local() {

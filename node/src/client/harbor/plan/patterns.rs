@@ -55,7 +55,7 @@ pub(super) fn within(project: &str, patterns: &[String]) -> Vec<String> {
 pub(super) fn tags(pattern: &str) -> Option<Vec<String>> {
     let Some(patterns) = expand(pattern) else {
         let is_plain = pattern.len() <= ALTERNATIVE_BYTES_MAX && !pattern.contains('/');
-        let expression = format!("/^{}$/", expression(Some(pattern).filter(|_| is_plain)?)?);
+        let expression = format!("/^{}$/", expression(is_plain.then_some(pattern)?)?);
         return check_pattern(&expression).is_ok().then(|| vec![expression]);
     };
     let patterns = patterns

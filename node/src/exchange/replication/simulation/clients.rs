@@ -434,7 +434,7 @@ fn import(world: &mut World, site: usize, Bundle { tag, site: sender }: &Bundle)
         let old = Head::new(offered.digest.clone(), "", Some(0));
         let source = Side::new(
             Some(&old),
-            Some(&offered).filter(|_| attachment.is_list()),
+            attachment.is_list().then_some(&offered),
             History::default(),
         );
         let plan = Plan::of(&source, &target, Powers::default());
