@@ -63,10 +63,10 @@ pub fn binary() -> PathBuf {
 
 /// Returns the path of a binary that was built with the tests.
 pub(crate) fn built(name: &str) -> PathBuf {
-    // <build directory>/<profile>/deps/<this test> -> <target directory>/<profile>/<name>
+    // This test is <build directory>/<profile>/build/<package>/<hash>/out/<name>.
     let test = std::env::current_exe().expect("the path of this test is known");
-    let profile = test.parent().and_then(Path::parent);
-    let profile = profile.expect("test binaries are in <profile>/deps");
+    let profile = test.ancestors().nth(5);
+    let profile = profile.expect("Cargo has built this test");
     let binary = match (std::env::var_os("CARGO_TARGET_DIR"), profile.file_name()) {
         (Some(target), Some(profile)) => Path::new(&target).join(profile).join(name),
         _ => profile.join(name),
