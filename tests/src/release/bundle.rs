@@ -42,7 +42,8 @@ fn run(registry: &Registry, arguments: &[&str]) -> CliOutput {
 pub fn write(registry: &Registry) {
     let [bundle, public, private, inventory] =
         [BUNDLE, KEY, "bundle.key", INVENTORY].map(|name| path(registry, name));
-    let key = KeyPair::generate().expect("a key can be generated");
+    let key =
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key can be generated");
     fs::write(&private, key.serialize_pem()).expect("the file is writable");
     fs::write(public, key.public_key_pem()).expect("the file is writable");
     if fs::exists(&bundle).expect("the directory is readable") {

@@ -199,6 +199,7 @@ fn both_ways_to_apply_a_policy_report_the_same() {
     let output = cli(&registry, &dry_run);
     let output = output.stdout + &output.stderr;
     for line in lines.lines().skip(1) {
+        let line = line.trim_start_matches("changes: ");
         assert!(output.contains(line), "{line} is not in {output}");
     }
     let applied = json(&registry, &format!("apply -f {resource}"));

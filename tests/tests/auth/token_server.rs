@@ -17,8 +17,11 @@ impl Signer {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         Self(
-            CertifiedIssuer::self_signed(params, KeyPair::generate().expect("a key"))
-                .expect("a certificate"),
+            CertifiedIssuer::self_signed(
+                params,
+                KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key"),
+            )
+            .expect("a certificate"),
         )
     }
 
@@ -27,8 +30,12 @@ impl Signer {
         params.distinguished_name.push(DnType::CommonName, "leaf");
         params.not_after = rcgen::date_time_ymd(expires_in_year, 1, 1);
         Self(
-            CertifiedIssuer::signed_by(params, KeyPair::generate().expect("a key"), &self.0)
-                .expect("a certificate"),
+            CertifiedIssuer::signed_by(
+                params,
+                KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key"),
+                &self.0,
+            )
+            .expect("a certificate"),
         )
     }
 

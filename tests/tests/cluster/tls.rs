@@ -148,7 +148,7 @@ fn expired(directory: &Path, name: &str) {
     let hour = Duration::from_secs(3_600);
     params.not_before = (SystemTime::now() - 10 * hour).into();
     params.not_after = (SystemTime::now() - hour).into();
-    let key = KeyPair::generate().expect("a key");
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
     let certificate = params.signed_by(&key, &issuer).expect("a certificate");
     let write = |extension: &str, text: String| {
         fs::write(directory.join(format!("{name}.{extension}")), text).expect("it can be written");

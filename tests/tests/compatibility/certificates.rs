@@ -50,7 +50,9 @@ impl Files {
     }
 
     fn request(&self, name: &str, options: &str) {
-        let key = KeyPair::generate().expect("a key").serialize_pem();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+            .expect("a key")
+            .serialize_pem();
         fs::write(self.path(&format!("{name}.key")), key).expect("a writable directory");
         self.openssl(&format!("req -new -key {name}.key {options}"))
             .expect(options);
@@ -78,7 +80,7 @@ impl Files {
         let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).expect("a name");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         adjust(&mut params);
-        let key = KeyPair::generate().expect("a key");
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
         let certificate = params.self_signed(&key).expect("a certificate");
         for (extension, pem) in [("crt", certificate.pem()), ("key", key.serialize_pem())] {
             fs::write(self.path(&format!("{name}.{extension}")), pem)

@@ -59,7 +59,7 @@ impl Provider {
     fn start(heading: &str, variables: &[(&str, &str)]) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let issuer = format!("http://{}", listener.local_addr().expect("an address"));
-        let key = KeyPair::generate().expect("a key");
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
         let (x, y) = key.public_key_raw()[1..].split_at(32);
         let [x, y] = [x, y].map(|it| URL_SAFE_NO_PAD.encode(it));
         // One document serves both discovery and the key set.

@@ -232,7 +232,7 @@ fn replicate(registry: &mut Registry, direction: &str, other: &Registry) {
 
 #[test]
 fn other_sites_learn_of_a_revocation_that_was_pending_at_the_restore() {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let [mut source, mut pushed, mut pulling] = [(); 3].map(|()| Registry::start(Setup::default()));
     replicate(&mut source, "push", &pushed);
     replicate(&mut pulling, "pull", &source);

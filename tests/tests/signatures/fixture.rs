@@ -17,7 +17,7 @@ pub(crate) const BUNDLE: &str = "application/vnd.dev.sigstore.bundle.v0.3+json";
 pub(crate) const SIGN: &str = "https://sigstore.dev/cosign/sign/v1";
 
 pub(crate) fn key() -> KeyPair {
-    KeyPair::generate().expect("a key")
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key")
 }
 
 pub(crate) fn rule(key: &KeyPair) -> Value {

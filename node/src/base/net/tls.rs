@@ -195,7 +195,7 @@ mod tests {
     #[tokio::test]
     async fn only_verifying_modes_provide_an_identity() {
         // One self-signed certificate is the server's, the client's and the root.
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
         params.distinguished_name.push(DnType::CommonName, "alice");
         params

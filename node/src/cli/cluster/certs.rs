@@ -147,7 +147,7 @@ impl Authority {
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         valid_for(&mut params, CA_DAYS);
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let issued = Issued {
             certificate: params.self_signed(&key)?.pem(),
             key: key.serialize_pem(),
@@ -201,7 +201,7 @@ impl Authority {
         params.use_authority_key_identifier_extension = true;
         valid_for(&mut params, days);
         params.not_after = params.not_after.min(self.expires.into());
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         Ok(Issued {
             certificate: params.signed_by(&key, &self.issuer)?.pem(),
             key: key.serialize_pem(),
@@ -300,7 +300,7 @@ mod tests {
     fn a_certificate_ends_with_its_ca_and_an_expired_ca_is_refused() {
         let directory = tempfile::tempdir().unwrap();
         let (path, key_path) = files(directory.path(), "ca");
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         fs::write(&key_path, key.serialize_pem()).unwrap();
         let load = |days| {
             let mut params = CertificateParams::default();

@@ -84,7 +84,7 @@ pub(super) async fn run(
     };
     let source = Box::pin(Source::read(harbor, &progress)).await?;
     drop(bar);
-    let key = rcgen::KeyPair::generate();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256);
     let key = key.map_err(|error| CliError::general(format!("cannot generate a key: {error}")))?;
     let mut plan = plan::make(&Inputs {
         source: &source,

@@ -299,7 +299,7 @@ async fn validate(order: &mut Order, host: &Host) -> Result<(), Error> {
 }
 
 fn challenge_config(host: &str, digest: &[u8]) -> Result<ServerConfig, Error> {
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let mut params = CertificateParams::new([host.to_owned()])?;
     params.custom_extensions = vec![CustomExtension::new_acme_identifier(digest)];
     let chain = vec![params.self_signed(&key)?.into()];

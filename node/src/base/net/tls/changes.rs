@@ -89,7 +89,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_renewal_is_reported_if_clients_may_refuse_it() {
-        let key = || KeyPair::generate().unwrap();
+        let key = || KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let [ours, other] =
             [key(), key()].map(|key| Issuer::new(CertificateParams::default(), key));
         let mut changes = Changes::default();
