@@ -289,7 +289,7 @@ previous-tests: ## Run the previous release's black-box tests against this build
 	$(build_test)
 	$(with_test_binary) tests/upgrade/previous_tests.py $(previous_release) $(ONLY)
 
-integrations: export ROTEL ?= $(cache)/tools/rotel/rotel/rotel-agent
+integrations: export ROTEL ?= $(cache)/tools/rotel/agent
 integrations: export OIDC_PROVIDER ?= $(cache)/tools/oidc-provider/node_modules/oidc-provider
 integrations: ## Test against Distribution, a trace collector, LDAP servers and an OIDC provider
 	@deploy/setup integrations
