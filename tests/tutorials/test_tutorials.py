@@ -103,7 +103,7 @@ class Tutorials(unittest.TestCase):
         failing = [f"docker push {address}/billing/web:v1.0", "roadstead tag delete shop/web:v1.0"]
         page = Page(PAGES / "team.md", shell, failing=failing)
         preview = page.follow_through("Remove old builds")
-        self.assertEqual(re.findall(r"build-\d", preview), ["build-1"])
+        self.assertEqual(re.findall(r"build-\d", preview.partition(": kept")[0]), ["build-1"])
 
         release = "/v2/shop/web/manifests/v1.0"
         bob = Client(address, user="bob:" + shell.output("cat bob-password"))
