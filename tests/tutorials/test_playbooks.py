@@ -59,7 +59,9 @@ def previous_release() -> Path:
     """Returns the files of the previous release, with the packages that its script builds in `dist`."""
     path, commit = directory(), (REPOSITORY / "tests/upgrade/previous-release").read_text().strip()
     run("sh", "-ec", 'git -C "$0" archive "$1" | tar -x', REPOSITORY, commit, cwd=path)
-    run(path / "deploy/package/build", os.environ["ROADSTEAD_PREVIOUS_RELEASE"], path / "dist")
+    # The script depends on the libstdc++6 of the first g++ in PATH, which must be the distribution's.
+    environment = {**os.environ, "PATH": f"/usr/bin:{os.environ['PATH']}"}
+    run(path / "deploy/package/build", os.environ["ROADSTEAD_PREVIOUS_RELEASE"], path / "dist", env=environment)
     return path
 
 
