@@ -276,7 +276,7 @@ class Cluster(Deployment):
         previous, level = self.versions(NODE1), self.status(NODE1)["feature_level"]
         current = {self.sh("roadstead version")}
         self.assertNotEqual(previous, current)
-        first = f"{upgrade.strip()} -e roadstead_overwrite=config.yml"
+        first = f"{upgrade.strip()} -e roadstead_overwrite=config.yml,haproxy.cfg"
         for command, versions in [(first, current), (upgrade.replace("=roadstead", "=previous"), previous), (upgrade, current)]:
             self.sh(command)
             self.assertEqual(self.versions(NODE1), versions)
