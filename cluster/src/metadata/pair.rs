@@ -20,6 +20,7 @@ use roadstead_proto::rpc::sites::change_pair::{Change, Follow};
 use roadstead_proto::rpc::sites::{ChangePair, News, Pair, Position, Role, queued_change};
 
 pub use self::departures::refusal;
+pub use self::terms::lacks_revocations;
 use super::limits::PAIR_REPORT_MS;
 use super::moment::Moment;
 use super::refusal::{done, refuse};
@@ -170,6 +171,7 @@ fn join<V: View + ?Sized>(
         paired_at_unix_ms: moment.unix_ms,
         position: Some(position),
         offered: former.offered,
+        received: former.received,
         queued: former.queued,
         ..Pair::default()
     };
@@ -276,7 +278,9 @@ fn follow<V: View + ?Sized>(
     if part.is_last {
         let own = pair.position.get_or_insert_default();
         own.applied = basis.version;
+        own.shared = own.shared.max(basis.version);
         own.warnings.clone_from(&part.warnings);
+        pair.received = pair.received.max(basis.version);
     }
     Ok(Some(pair))
 }
@@ -297,6 +301,8 @@ fn promote<V: View + ?Sized>(
     }
     own.set_role(Role::Primary);
     (own.term, own.applied, own.warnings) = (term, 0, Vec::new());
+    // Versions must rise across terms, even if this site's clock is behind.
+    own.version = own.version.max(own.shared).max(pair.received);
     advance(own, moment);
     Ok(Some(pair))
 }
@@ -315,7 +321,7 @@ pub(super) fn carry<V: View + ?Sized>(
         transaction.delete(&keys::pair::pair());
         return Ok(());
     };
-    pair.carried = pair.carried.max(newer.carried).max(newer.offered);
+    pair.received = pair.received.max(terms::newest_version(&newer));
     (pair.secret_hash, pair.credential_id) = (newer.secret_hash, newer.credential_id);
     queue::carry(transaction, &mut pair, later)?;
     transaction.put(&keys::pair::pair(), &pair);

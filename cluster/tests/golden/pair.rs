@@ -33,6 +33,7 @@ fn position() -> Option<Position> {
         requested: 9,
         compared: 10,
         difference: "d".into(),
+        shared: 0,
     })
 }
 
@@ -72,7 +73,7 @@ pub(super) fn join() -> Action {
         other: report(),
         heard_at_unix_ms: 15,
         refill: 16,
-        carried: 0,
+        received: 0,
     }))
 }
 

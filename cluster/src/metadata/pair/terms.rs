@@ -2,10 +2,23 @@
 
 use roadstead_proto::rpc::sites::{Pair, Position, Report, Role};
 
+/// Returns the highest version whose revocations this site has.
+pub(super) fn newest_version(pair: &Pair) -> u64 {
+    pair.offered.max(pair.received)
+}
+
+/// Returns whether this site was restored without changes that both sites had, and that may have been
+/// revocations.
+pub fn lacks_revocations(pair: &Pair, theirs: &Position) -> bool {
+    theirs.shared > newest_version(pair)
+}
+
 /// Updates a site for the other's position. It never makes a site the primary.
 pub(super) fn observe(pair: &mut Pair, theirs: &Position, asks_to_yield: bool, unix_ms: u64) {
     let confirmed = super::other(pair).applied;
+    let is_outdated = lacks_revocations(pair, theirs);
     let own = pair.position.get_or_insert_default();
+    own.shared = own.shared.max(theirs.applied);
     if theirs.term > own.term {
         // A successor reports no applied version, but a yielding site has sent it everything.
         if own.role() == Role::Primary && pair.last_reserved > confirmed {
@@ -14,6 +27,9 @@ pub(super) fn observe(pair: &mut Pair, theirs: &Position, asks_to_yield: bool, u
         own.term = theirs.term;
         step_down(own);
         (pair.applying, pair.last_reserved) = (0, 0);
+    } else if is_outdated && own.role() != Role::Follower {
+        // Its transfer would undo the revocations, even if it was promoted while the other site was silent.
+        step_down(own);
     } else if theirs.term == own.term
         && own.role() != Role::Follower
         && theirs.role() == Role::Follower

@@ -64,14 +64,6 @@ fn next_step(pair: &Pair, own_obstacle: &str, comparison: u64) -> Step {
     Step::TakeOver
 }
 
-/// Returns whether this site was restored without changes that the other site has applied, and that may
-/// have been revocations.
-fn lacks_revocations(pair: &Pair) -> bool {
-    let (own, other) = (pair::own(pair), pair::other(pair));
-    (own.role(), other.role()) == (Role::Follower, Role::Follower)
-        && other.applied > pair.offered.max(pair.carried)
-}
-
 impl Sites {
     pub(crate) async fn promote(
         &self,
@@ -129,7 +121,7 @@ impl Sites {
         };
         let pair = self.pair().await?.ok_or_else(not_paired)?;
         let is_alone = matches!(exchanged, Err(Failure::Silent { .. } | Failure::Unknown(_)));
-        if lacks_revocations(&pair) && !is_alone {
+        if pair::lacks_revocations(&pair, &pair::other(&pair)) && !is_alone {
             let (own, other) = (&pair.name, &pair.other_name);
             return Err(OperationError::Conflict(format!(
                 "{own} was restored without the latest revocations, and would undo them at {other}; run \

@@ -192,6 +192,42 @@ fn a_restored_primary_is_promoted_only_if_it_has_the_revocations() {
 }
 
 #[test]
+fn a_site_without_the_revocations_steps_down_even_if_it_was_promoted_alone() {
+    for is_primary in [true, false] {
+        let (east, west) = paired();
+        let robot = east.robot("create ci --grant **:pull");
+        settle(&west);
+        back_up(&east.node);
+        back_up(&west.node);
+        east.must("robot delete ci");
+        settle(&west);
+        // The next exchange tells the primary what the follower has applied.
+        west.must("site status");
+        cut([&east, &west]);
+        let (mut restored, intact) = if is_primary {
+            (east, west)
+        } else {
+            (west, east)
+        };
+        restore(&mut restored.node, "backup --yes --rewind-all", 0);
+        accept(&restored.node);
+        restored.run("verify");
+        restored.must("site promote --force");
+        assert!(restored.admits(&robot));
+
+        heal([&restored, &intact]);
+        intact.wait_for_condition("no site is the primary");
+        assert!(!intact.admits(&robot));
+        let advice = format!("--context {}", intact.name);
+        let refused = restored.run("site promote --force");
+        refused.expect_failure(7, &[&advice]);
+        intact.must("site promote --force");
+        settle(&restored);
+        assert!(!restored.admits(&robot) && !intact.admits(&robot));
+    }
+}
+
+#[test]
 fn a_restored_follower_is_refilled_and_takes_over_only_after_its_review() {
     let (east, mut west) = paired();
     back_up(&west.node);
