@@ -137,7 +137,7 @@ enum Online {
     /// Back up the metadata to a file. The layers stay in the store.
     #[command(after_help = EXIT_CODES)]
     Backup {
-        /// Output file, written atomically.
+        /// Output file. An earlier backup of that name is replaced atomically.
         file: PathBuf,
         /// Read the data directory of the stopped node with this configuration file. Use this after
         /// losing quorum.

@@ -1,6 +1,7 @@
 //! Yes-or-no questions for an operator at a terminal.
 
 use std::io::{self, BufRead, IsTerminal, Write};
+use std::path::Path;
 
 use clap::Args;
 
@@ -57,5 +58,18 @@ pub(super) fn require(is_confirmed: bool, question: &str) -> Result<(), CliError
         Err(CliError::usage(
             "cannot prompt for confirmation without a terminal; pass `--yes` to continue",
         ))
+    }
+}
+
+/// Asks before an output replaces a file of another kind, which may be the only copy of a configuration.
+/// Fails if the operator declines or there is no terminal.
+pub(super) fn require_to_replace(path: &Path, kind: &str) -> Result<(), CliError> {
+    let problem = format!("{} exists and is not {kind}", path.display());
+    if is_interactive() {
+        require(false, &format!("{problem}. Replace it?"))
+    } else {
+        Err(CliError::usage(format!(
+            "{problem}; remove it, or name another file"
+        )))
     }
 }

@@ -305,14 +305,19 @@ fn invalid_or_foreign_backup_changes_nothing() {
 }
 
 #[test]
-fn a_backup_replaces_a_file_and_only_a_terminal_is_asked() {
+fn a_backup_replaces_another_kind_of_file_only_when_confirmed() {
     let registry = Registry::start(Setup::default());
     let file = registry.directory().join("nightly");
     let is_replaced = || fs::read(&file).unwrap() != b"encrypted";
+    let back_up = || run_cli(&registry, &["cluster", "backup", file.to_str().unwrap()]);
     fs::write(&file, "encrypted").unwrap();
+    back_up().expect_failure(2, &["is not a backup", "remove it"]);
+    assert!(!is_replaced());
+
+    fs::write(&file, "").unwrap();
     fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
-    run_cli(&registry, &["cluster", "backup", file.to_str().unwrap()]).expect_exit(0);
-    assert!(is_replaced());
+    back_up().expect_exit(0);
+    back_up().expect_exit(0);
     assert_eq!(
         fs::metadata(&file).unwrap().permissions().mode() & 0o777,
         0o600

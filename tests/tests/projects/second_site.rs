@@ -102,6 +102,16 @@ fn the_same_secrets_work_at_both_sites_until_one_withdraws_them() {
 }
 
 #[test]
+fn an_export_replaces_only_an_export() {
+    let site = start();
+    export(&site, "export");
+    let file = export(&site, "export");
+    fs::write(&file, "version: 0.1").unwrap();
+    admin(&site, &format!("accounts export {file}")).expect_failure(2, &["is not an export"]);
+    assert_eq!(fs::read_to_string(&file).unwrap(), "version: 0.1");
+}
+
+#[test]
 fn an_old_empty_or_own_export_changes_nothing() {
     let (east, west) = (start(), empty());
     let old = export(&east, "old");

@@ -101,7 +101,7 @@ async fn save(
     print_either(output, &document, &table.to_string())
 }
 
-/// Refuses a path that is no file. On a terminal, asks before replacing a file that is no backup.
+/// Refuses a path that is no file, and protects a file that is no backup.
 fn check_destination(path: &Path) -> Result<(), CliError> {
     let refuse = |reason| Err(CliError::usage(format!("{}: {reason}", path.display())));
     if path == Path::new("-") {
@@ -113,9 +113,10 @@ fn check_destination(path: &Path) -> Result<(), CliError> {
     if !found.is_file() {
         return refuse("exists and is not a regular file");
     }
-    let is_confirmed = !prompt::is_interactive() || is_backup_or_empty(path).unwrap_or(false);
-    let question = format!("{} exists and is not a backup. Replace it?", path.display());
-    prompt::require(is_confirmed, &question)
+    if is_backup_or_empty(path).map_err(|error| file_error(path, &error))? {
+        return Ok(());
+    }
+    prompt::require_to_replace(path, "a backup")
 }
 
 fn is_backup_or_empty(path: &Path) -> io::Result<bool> {

@@ -19,7 +19,7 @@ use tempfile::NamedTempFile;
 
 use super::{Effects, confirm, report};
 use crate::base::format::time;
-use crate::cli::prompt::Confirmation;
+use crate::cli::prompt::{self, Confirmation};
 use crate::cli::remote::{CliError, EXIT_CODES, Node, Options, print, print_either};
 use crate::config::text;
 use crate::manage::resources::limits::REQUEST_BYTES_MAX;
@@ -91,8 +91,11 @@ pub(in crate::cli) async fn run(Arguments { options, command }: Arguments) -> Re
                 return print(&encode(&export));
             }
             let name = file.display().to_string();
-            write(&file, &encode(&export))
-                .map_err(|error| CliError::general(format!("{name}: {error}")))?;
+            let failed = |error| CliError::general(format!("{name}: {error}"));
+            if file.is_file() && !is_export_or_empty(&read(&file).map_err(failed)?) {
+                prompt::require_to_replace(&file, "an export of accounts")?;
+            }
+            write(&file, &encode(&export)).map_err(failed)?;
             let document = json!({ "file": name, "origin": export.origin, "exported_at_unix_ms": export.exported_at_unix_ms });
             let text =
                 format!("wrote {name}; keep it private, because it has the hashes of passwords");
@@ -185,6 +188,10 @@ fn read(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     input.take(FILE_BYTES_MAX as u64).read_to_end(&mut bytes)?;
     Ok(bytes)
+}
+
+fn is_export_or_empty(bytes: &[u8]) -> bool {
+    bytes.is_empty() || text::decode(bytes).contains(FORMAT)
 }
 
 /// Replaces a file with one that only its owner can read.
