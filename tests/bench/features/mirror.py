@@ -84,7 +84,7 @@ def empty_cache(name, directory, url):
 
 def cold(report, directory):
     """One client pulls and hashes a 512 MiB image over loopback, directly and through empty caches that share the
-    machine. Medians of three rounds. One more round limits the upstream to 1 Gbit/s."""
+    machine. Medians of three rounds. One more round limits each connection to the upstream to 1 Gbit/s."""
     rounds, limited = Rounds(), {}
     with node(directory / "upstream") as upstream:
         paths = push(upstream, [scaled(512 * MIB)])
@@ -100,7 +100,7 @@ def cold(report, directory):
                 renew_memory(directory / "cache", 1024 * MIB)
                 with empty_cache(name, directory / "cache", link.url) as cache:
                     limited[name] = pull(cache, paths)
-    for where, seconds in (("on loopback", rounds.middle("seconds")), ("at 1 Gbit/s", limited)):
+    for where, seconds in (("on loopback", rounds.middle("seconds")), ("at 1 Gbit/s per connection", limited)):
         what = f"first pull through a cache {where}"
         report.row(f"{what}, seconds", seconds, "{:.2f}")
         report.at_most(f"{what}, time relative to a direct one", seconds["roadstead"] / seconds["direct"], 1.2)
