@@ -24,6 +24,15 @@ class Plant:
         self.indexes: dict[str, Image] = {}
         self.platforms: set[str] = set()
 
+    def accept_completion(self, source: Site, platforms: list[str]) -> None:
+        """A pull rule also adds its platforms to the indexes that have lost their tag at the source."""
+        for tag, index in self.indexes.items():
+            if source.client.manifest(REPOSITORY, tag).body == index.body:
+                continue
+            for architecture, child in zip(ARCHITECTURES, index.children, strict=False):
+                if f"linux/{architecture}" in platforms and self.site.client.manifest(REPOSITORY, child.digest).ok:
+                    self.platforms.add(child.digest)
+
     def check(self) -> None:
         client = self.site.client
         for tag, index in self.indexes.items():
@@ -51,6 +60,7 @@ def by_rule(world: World, _rng: random.Random, source: Site, tag: str, platforms
     world.apply_settings(site, [{**rule, **login, "repositories": [REPOSITORY], "tags": [tag], "platforms": platforms}])
     site.admin("replication", "run", "plant")
     site.admin("replication", "run", "plant", "--check")
+    world.notes["plant"].accept_completion(source, platforms)
 
 
 @operation("platforms", weight=2)
