@@ -49,7 +49,7 @@ pub use network::{Connection, Connector, Tls, TlsError, TlsFiles};
 pub use opaque::Opaque;
 pub use outcome::{CommandError, FromOutcome, expect as expect_outcome};
 pub use statistics::{LatencyObserver, Statistics};
-pub use store::directory::create as create_directory;
+pub use store::directory::{create as create_directory, replace_file};
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub use store::fuzzing;

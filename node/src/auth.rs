@@ -36,6 +36,7 @@ mod provider_checks;
 mod reach;
 mod replicated;
 pub(crate) mod robots;
+mod roster;
 pub(crate) mod rules;
 mod scope;
 pub(crate) mod secret;

@@ -504,6 +504,37 @@ fn a_token_stays_tied_to_its_ldap_entry() {
 }
 
 #[test]
+fn the_upgrade_ends_the_tokens_of_users_who_have_left_the_htpasswd_file() {
+    let auth = "htpasswd: {realm: test, path: '{folder}/htpasswd'}";
+    let mut registry = Registry::prepare(Setup::default().with("auth", auth));
+    let (path, hash) = (
+        registry.directory().join("htpasswd"),
+        bcrypt::hash(release::PASSWORD, 4).unwrap(),
+    );
+    fs::write(&path, format!("stayer:{hash}\nleaver:{hash}\n")).unwrap();
+    registry.use_release(previous());
+    registry.run();
+    for name in ["stayer", "leaver"] {
+        let mut visitor = Visitor::of(&registry);
+        visitor.sign_in(name, release::PASSWORD).expect(303);
+        visitor.create_token("3600");
+    }
+    registry.stop();
+
+    fs::write(&path, format!("stayer:{hash}\n")).unwrap();
+    registry.use_release(CURRENT);
+    registry.run();
+    let count = |name| {
+        let user = run_cli_json(&registry, &["user", "show", name]);
+        user["tokens"].as_array().expect("a list").len()
+    };
+    until("the token is revoked", LONG, || {
+        (count("leaver") == 0).then_some(())
+    });
+    assert_eq!(count("stayer"), 1);
+}
+
+#[test]
 #[ignore = "rewrites the checked-in fixture"]
 fn write_fixture() {
     let mut registry = origin().prepare();

@@ -52,7 +52,7 @@ fn create_with_mode(directory: &Path, mode: u32) -> io::Result<()> {
 }
 
 /// Replaces a small file atomically. After a crash it has either the old or the new content.
-pub(crate) fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
+pub fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
     let fresh = path.with_extension("new");
     let mut file = File::create(&fresh)?;
     file.write_all(content)?;

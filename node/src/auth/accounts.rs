@@ -26,6 +26,7 @@ use super::limits::{TOKEN_DESCRIPTION_CHARS_MAX, TOKEN_LIMITS_MAX};
 use super::oidc::Proven;
 use super::replicated::{self, Intent};
 use super::robots::parse_grant;
+use super::roster::{Outcome, Roster};
 use super::secret::{from_seed, random};
 use super::standing::{self, Pause};
 use super::users::Users;
@@ -184,6 +185,7 @@ pub(crate) struct Accounts {
     pub(crate) users: Arc<Users>,
     pub(super) metadata: Metadata,
     pub(super) keyring: Keyring,
+    pub(super) roster: Arc<Roster>,
     /// When this node was upgraded. It counts only at a feature level that cannot store that time.
     upgraded_at_unix_ms: u64,
     local_after: Duration,
@@ -205,11 +207,13 @@ impl Accounts {
         users: Arc<Users>,
         metadata: Metadata,
         keyring: Keyring,
+        roster: Roster,
         upgraded_at_unix_ms: u64,
         local_after: Duration,
     ) -> Self {
         Self {
             keyring,
+            roster: Arc::new(roster),
             upgraded_at_unix_ms,
             uses: Recorder::new(metadata.clone()),
             users,
@@ -323,6 +327,10 @@ impl Accounts {
             user = user.filter(|it| {
                 !self.is_outdated(name, stamp) && !it.has_changed_password_since(stamp)
             });
+        } else if let Some(Outcome::Left(time)) = self.roster.outcome(&self.users, name)
+            && credential.created_at_unix_ms < time
+        {
+            return Ok(None);
         } else if user.is_some() {
             let owner = || Owner::User(name.to_owned());
             self.uses

@@ -13,6 +13,7 @@ use super::issuer::Issuer;
 use super::passwords::Passwords;
 use super::principal::{Identity, Proof};
 use super::robots::{Robot, Robots};
+use super::roster::Roster;
 use super::token::{Claims, UNTRUSTED};
 use super::{
     AuthError, Backend, ClientAddress, Credentials, Intent, Principal, User, provider_checks,
@@ -104,15 +105,17 @@ impl Authenticator {
             true => standing::record_upgrade(datadir, metadata.boot())?,
             false => 0,
         };
-        let accounts = backend.users().cloned().map(|users| {
-            Accounts::new(
-                users,
+        let accounts = match backend.users() {
+            Some(users) => Some(Accounts::new(
+                Arc::clone(users),
                 metadata.clone(),
                 keyring.clone(),
+                Roster::open(datadir)?,
                 upgraded_at,
                 local_after,
-            )
-        });
+            )),
+            None => None,
+        };
         if let Some(accounts) = &accounts {
             spawn_local(upkeep::run(accounts.clone()));
             spawn_local(provider_checks::run(accounts.clone()));

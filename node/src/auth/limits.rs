@@ -129,6 +129,9 @@ pub(super) const GUESS_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest wait of a paced guess.
 pub(super) const GUESS_WAIT_MAX: Duration = Duration::from_secs(10);
 
+/// Time after which a name that is missing from the htpasswd file loses its personal tokens.
+pub(super) const ABSENCE_MAX: Duration = Duration::from_hours(7 * 24);
+
 /// Time between checks whether the accounts need a scan.
 pub(super) const UPKEEP_INTERVAL: Duration = Duration::from_millis(500);
 

@@ -1,6 +1,7 @@
 //! Checks passwords off the request threads, with cached results and back-off.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -156,6 +157,13 @@ impl Passwords {
     /// salt stays secret.
     pub(super) fn version(&self, name: &str) -> Option<String> {
         Some(version(self.source.get().file.hash(name)?.as_bytes()))
+    }
+
+    /// The version of each user's entry.
+    pub(super) fn versions(&self) -> BTreeMap<String, String> {
+        let file = &self.source.get().file;
+        let entry = |name: &String| Some((name.clone(), version(file.hash(name)?.as_bytes())));
+        file.names().filter_map(entry).collect()
     }
 
     /// The version before the latest reload.

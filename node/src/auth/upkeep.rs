@@ -3,18 +3,21 @@
 use std::sync::Arc;
 
 use roadstead_cluster::RequestContext;
-use roadstead_cluster::metadata::accounts;
+use roadstead_cluster::metadata::{accounts, level};
 use roadstead_proto::rpc::metadata::change_account::Change;
+use roadstead_proto::rpc::resources::Kind;
 use roadstead_proto::rpc::state::{Account, Admission, Caller};
 
 use super::accounts::{AccountError, Accounts, is_expired, is_oidc};
 use super::limits::{ACCOUNTS_PER_PAGE, UPKEEP_INTERVAL};
 use super::passwords::Passwords;
+use super::roster::Outcome;
 use super::secret::version;
 use crate::base::conditions::Job;
 use crate::base::error::RegistryError;
 use crate::base::runtime::polling::next_poll;
 use crate::config::flat_keys::{FINGERPRINT, HTPASSWD_HASHES, HTPASSWD_USERS};
+use crate::config::sign_in::Namespace;
 
 /// Runs until the node stops.
 pub(super) async fn run(accounts: Accounts) {
@@ -29,9 +32,13 @@ pub(super) async fn run(accounts: Accounts) {
     let mut scanned = None;
     loop {
         let state = accounts.users.file.as_ref().map(Passwords::generation);
-        if scanned != Some(state) {
+        if scanned != Some(state) || !accounts.roster.outcomes(&accounts.users).is_empty() {
             report_users(&accounts);
-            let result = context.clone().scope(scan(&accounts)).await;
+            let work = async {
+                settle_absences(&accounts).await?;
+                scan(&accounts, scanned.is_none()).await
+            };
+            let result = context.clone().scope(work).await;
             Job::of_node(accounts.metadata.board(), "account upkeep").record(&result);
             match result {
                 Ok(()) => scanned = Some(state),
@@ -46,9 +53,7 @@ pub(super) async fn run(accounts: Accounts) {
 /// guess a password, because the salts stay secret.
 fn report_users(accounts: &Accounts) {
     if let Some(file) = &accounts.users.file {
-        let mut names = file.names();
-        names.sort_unstable();
-        let versions = Vec::from_iter(names.iter().filter_map(|name| file.version(name)));
+        let (names, versions): (Vec<_>, Vec<_>) = file.versions().into_iter().unzip();
         for (key, parts) in [(HTPASSWD_USERS, names), (HTPASSWD_HASHES, versions)] {
             let value = format!("{FINGERPRINT}{}", version(parts.join(":").as_bytes()));
             accounts.metadata.board().set_setting(key, Some(&value));
@@ -56,7 +61,52 @@ fn report_users(accounts: &Accounts) {
     }
 }
 
-async fn scan(accounts: &Accounts) -> Result<(), AccountError> {
+/// Revokes the personal tokens of the users who have left the htpasswd file.
+async fn settle_absences(accounts: &Accounts) -> Result<(), AccountError> {
+    let roster = &accounts.roster;
+    roster.observe(&accounts.users);
+    roster.save().await?;
+    for (name, outcome) in roster.outcomes(&accounts.users) {
+        if let Outcome::Left(time) = outcome {
+            revoke_tokens(accounts, &name, time).await?;
+        }
+        roster.forget(&name);
+    }
+    Ok(roster.save().await?)
+}
+
+async fn revoke_tokens(accounts: &Accounts, name: &str, before: u64) -> Result<(), AccountError> {
+    for token in accounts.account(name).await?.tokens {
+        if token.created_at_unix_ms < before {
+            apply(accounts, name, Change::RevokeToken(token.id)).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn apply(accounts: &Accounts, name: &str, change: Change) -> Result<(), AccountError> {
+    match accounts.change(name, change).await {
+        // The account or the token was deleted meanwhile.
+        Err(AccountError::Unknown) => Ok(()),
+        result => result,
+    }
+}
+
+/// Whether release 0.6 has left the tokens of a name that neither the file nor a local user has.
+fn is_orphaned(accounts: &Accounts, name: &str) -> bool {
+    let (metadata, file) = (&accounts.metadata, accounts.users.file.as_ref());
+    accounts.roster.is_new
+        && Namespace::split(name).is_none()
+        && file.is_some_and(|it| it.user(name).is_none())
+        && metadata
+            .feature_level()
+            .is_ok_and(|it| it < level::PROVIDER_CHECKS)
+        && metadata
+            .resources()
+            .is_ok_and(|it| it.get(Kind::User, name).is_none())
+}
+
+async fn scan(accounts: &Accounts, is_first: bool) -> Result<(), AccountError> {
     let (mut last, mut adopted) = (String::new(), 0_u64);
     loop {
         let page = accounts
@@ -64,13 +114,12 @@ async fn scan(accounts: &Accounts) -> Result<(), AccountError> {
             .read(|view| accounts::list(view, &last, ACCOUNTS_PER_PAGE));
         let page = page.await.map_err(RegistryError::metadata)?;
         for (name, account) in page.items {
+            if is_first && is_orphaned(accounts, &name) {
+                revoke_tokens(accounts, &name, u64::MAX).await?;
+            }
             for change in changes(accounts, &name, account) {
                 adopted += u64::from(matches!(change, Change::Adopt(_)));
-                match accounts.change(&name, change).await {
-                    // The account was deleted meanwhile.
-                    Ok(()) | Err(AccountError::Unknown) => {}
-                    Err(error) => return Err(error),
-                }
+                apply(accounts, &name, change).await?;
             }
             last = name;
         }

@@ -252,6 +252,11 @@ impl Users {
         self.sources().find_map(|it| it.user(name))
     }
 
+    /// Changes with the password hash of a local user, whatever its source.
+    pub(super) fn version(&self, name: &str) -> Option<String> {
+        self.sources().find_map(|it| it.version(name))
+    }
+
     /// The sources of local users. The file hides a replicated user of the same name.
     fn sources(&self) -> impl Iterator<Item = &Passwords> {
         self.file.iter().chain(self.replicated.get())

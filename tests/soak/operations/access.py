@@ -94,6 +94,36 @@ def create_personal_token(world, rng):
     sign_in(world, site, DEVELOPER, {"username": "token", "secret": secret})
 
 
+@operation("access")
+def reuse_name(world: World, rng: random.Random) -> None:
+    """A personal token outlasts the absence of its user's htpasswd entry, unless another entry returns."""
+    site, name, path = rng.choice(world.sites), f"leaver{len(world.history)}", world.directory / "htpasswd"
+    others = path.read_text()
+    world.log(f"  {site.name}: {name} leaves the htpasswd file twice")
+
+    def write(entry: str) -> None:
+        def is_noted() -> bool:
+            rosters = [json.loads((it.datadir / "htpasswd-users.json").read_text()) for it in site.running()]
+            return all((name in it["present"]) == bool(entry) and not (entry and name in it["absent"]) for it in rosters)
+
+        path.with_suffix(".new").write_text(others + entry)
+        path.with_suffix(".new").replace(path)
+        until(f"{site.name} rereads the htpasswd file", is_noted)
+
+    write(f"{name}:{credentials.HASH}\n")
+    browser = Browser(site.client)
+    browser.submit("/ui/login", username=name, password=credentials.PASSWORD)
+    secret = attribute(browser.submit("/ui/tokens", description="soak", lifetime="86400"), "data-copy")
+    headers = {"Authorization": "Basic " + base64.b64encode(f"token:{secret}".encode()).decode()}
+    successor = site.run("htpasswd", name, stdin=credentials.PASSWORD).stdout
+    for entry, statuses in ((f"{name}:{credentials.HASH}\n", (200,)), (successor, (401, 429))):
+        write("")
+        write(entry)
+        response = site.client.request("GET", "/v2/", headers=headers)
+        require(response.status in statuses, f"{site.name} answers the token of {name} with {response}")
+    write("")
+
+
 @operation("access", weight=3)
 def revoke(world, rng):
     sites = [site for site in world.sites if valid(world, site)]

@@ -1,5 +1,7 @@
 //! The checklist for a person who leaves, and answers that depend on an identity source.
 
+use std::fs;
+
 use roadstead_tests::visitor::{Visitor, exchange, push_status, text};
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, Setup};
@@ -63,17 +65,30 @@ fn a_local_user_leaves() {
     admin(&registry, "access test olga push shop/app").expect_exit(8);
 }
 
-#[test]
-fn the_tokens_of_an_htpasswd_user_do_not_pass_to_a_successor_once_revoked() {
-    let registry = projects::start();
-    let token = signed_in(&registry, "writer").create_token("3600");
-    let write_file = |contents: &str, status: &str| {
-        write(&registry, "htpasswd", contents);
-        until("the file is reread", LONG, || {
-            (holder(&registry, "legacy/app", "writer")["status"] == status).then_some(())
-        });
+/// Replaces the htpasswd file, and waits until the node has noted whether `writer` is absent from it.
+fn write_file(registry: &Registry, writer: &str) {
+    write(registry, "htpasswd", &(entry("root", PASSWORD) + writer));
+    let status = if writer.is_empty() {
+        "missing"
+    } else {
+        "active"
     };
-    write_file(&entry("root", PASSWORD), "missing");
+    until("the file is reread", LONG, || {
+        let is_read = holder(registry, "legacy/app", "writer")["status"] == status;
+        (is_read && is_absent(registry, "writer") == writer.is_empty()).then_some(())
+    });
+}
+
+fn is_absent(registry: &Registry, name: &str) -> bool {
+    let roster = fs::read(registry.metadata().join("htpasswd-users.json")).unwrap();
+    serde_json::from_slice::<Value>(&roster).unwrap()["absent"][name].is_object()
+}
+
+#[test]
+fn the_tokens_of_an_htpasswd_user_do_not_pass_to_a_successor() {
+    let mut registry = projects::start();
+    let token = signed_in(&registry, "writer").create_token("3600");
+    write_file(&registry, "");
     exchange(&registry, "writer", &token).expect(401);
     let answer = admin(&registry, "access test writer push legacy/app").stdout;
     assert!(
@@ -81,10 +96,47 @@ fn the_tokens_of_an_htpasswd_user_do_not_pass_to_a_successor_once_revoked() {
         "{answer}"
     );
 
-    admin(&registry, "user revoke writer").expect_exit(0);
-    write_file(&entry("writer", "another password"), "active");
+    registry.restart();
+    write_file(&registry, &entry("writer", PASSWORD));
     exchange(&registry, "writer", &token).expect(401);
-    admin(&registry, "user forget writer").expect_exit(0);
+    assert_eq!(
+        admin_json(&registry, "user show writer")["tokens"],
+        json!([])
+    );
+
+    // The successor's own token works, until a local user takes the name.
+    let token = signed_in(&registry, "writer").create_token("3600");
+    exchange(&registry, "writer", &token).expect(200);
+    write_file(&registry, "");
+    let local = entry("kind: User\nname: writer\npasswordhash", PASSWORD).replace(":$", ": $");
+    apply(&registry, &local, "").expect_exit(0);
+    exchange(&registry, "writer", PASSWORD).expect(200);
+    exchange(&registry, "writer", &token).expect(401);
+}
+
+#[test]
+fn tokens_outlast_a_missing_htpasswd_file_and_a_new_password() {
+    let registry = projects::start();
+    let token = signed_in(&registry, "writer").create_token("3600");
+    let path = registry.directory().join("htpasswd");
+    let contents = fs::read_to_string(&path).unwrap();
+    fs::remove_file(&path).unwrap();
+    until("the node notes the absence", LONG, || {
+        is_absent(&registry, "writer").then_some(())
+    });
+    exchange(&registry, "writer", &token).expect(401);
+
+    write(&registry, "htpasswd", &contents);
+    until("the node notes the return", LONG, || {
+        (!is_absent(&registry, "writer")).then_some(())
+    });
+    exchange(&registry, "writer", &token).expect(200);
+
+    write_file(&registry, &entry("writer", "another password"));
+    until("the new password works", LONG, || {
+        (exchange(&registry, "writer", "another password").status == 200).then_some(())
+    });
+    exchange(&registry, "writer", &token).expect(200);
 }
 
 #[test]
