@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::time::timeout_at;
 
 use super::flights::Flight;
-use super::limits::{HOLDERS_MAX, RANGE_AHEAD_BYTES, RANGE_DELAY};
+use super::limits::{HOLDERS_MAX, RANGE_AHEAD_BYTES, RANGE_DELAY, SPOOL_WRITES_MAX};
 use super::metrics::BLOB;
 use super::spool::Spool;
 use super::{CacheError, CachedRepository};
@@ -306,19 +306,23 @@ impl CachedRepository {
     }
 }
 
-/// Copies each chunk to the spool as it passes.
+/// Copies each chunk to the spool before it passes. The next ones are written meanwhile.
 fn spooled(chunks: Chunks, spool: Arc<Spool>, progress: watch::Sender<Progress>) -> Chunks {
     let mut end = 0;
     let copy = move |data: Bytes| {
-        let (spool, progress, offset) = (Arc::clone(&spool), progress.clone(), end);
+        let (spool, offset) = (Arc::clone(&spool), end);
         end += data.len() as u64;
         async move {
             Arc::clone(&spool).write(offset, data.clone()).await?;
-            progress.send_replace(Progress::Spooling(spool, end));
-            Ok::<_, CacheError>(data)
+            Ok::<_, CacheError>((data, Progress::Spooling(spool, end)))
         }
     };
-    chunks.and_then(copy).boxed()
+    let written = chunks.map_ok(copy).try_buffered(SPOOL_WRITES_MAX);
+    let publish = move |(data, reached)| {
+        progress.send_replace(reached);
+        data
+    };
+    written.map_ok(publish).boxed()
 }
 
 /// One client's position in a spool.
