@@ -263,3 +263,19 @@ fn bundle_commands_make_their_lookups_concurrently() {
     apply_policy(&limited, "quotas: [{prefix: docker.io, size: 1GiB}]");
     assert_concurrent(&limited, &import, |target| target.contains("/manifests/v"));
 }
+
+#[test]
+fn a_bundle_import_asks_once_for_what_is_absent() {
+    let [sender, receiver] = [(); 2].map(|()| Registry::start(Setup::default()));
+    sender.repository("app").push_image("v1", 1);
+    let path = sender.directory().join("bundle").display().to_string();
+    let url = format!("http://{}", sender.address());
+    let create = ["bundle", "--registry", &url, "create", "app", "--to", &path];
+    run_cli(&sender, &create).expect_exit(0);
+
+    let link = Proxy::in_front_of(&receiver.address());
+    let url = format!("http://{}", link.address());
+    run_cli(&receiver, &["bundle", "--registry", &url, "import", &path]).expect_exit(0);
+    let count = |method| link.count(|it| it.method == method && it.path.contains("/manifests/"));
+    assert_eq!([count("GET"), count("PUT")], [0, 1]);
+}

@@ -8,9 +8,11 @@ use super::{Client, Error};
 use crate::base::mutex::lock;
 
 impl Client {
-    /// Sends a `HEAD`, and repeats it as a `GET` if it fails. Nexus can return 404 only for `HEAD`.
+    /// Sends a `HEAD`, and repeats it as a `GET` if it fails. Nexus can return 404 only for `HEAD`,
+    /// but Roadstead does not.
     pub(super) async fn head_or_get(&self, head: &Call) -> Result<Response, Error> {
         match self.send(head).await {
+            Err(error) if error.is_not_found() && self.has_sync() => Err(error),
             Err(error) if !error.is_outage() => {
                 let mut get = head.with_method(Method::GET);
                 get.headers.clone_from(&head.headers);

@@ -74,7 +74,6 @@ pub(crate) async fn import(
 ) -> Result<Imported, Error> {
     // A cache can mount only the blobs that it has.
     let client = &client.stored();
-    client.recognize().await?;
     let mut repositories = BTreeMap::<_, Vec<_>>::new();
     for image in &bundle.images {
         let target = options.target(image.root.repository.as_str())?;
@@ -110,7 +109,10 @@ pub(crate) async fn import(
             })
         }
     });
-    let importers: Vec<_> = importers.buffered(REPOSITORIES_MAX).try_collect().await?;
+    let importers = importers.buffered(REPOSITORIES_MAX).try_collect::<Vec<_>>();
+    let (recognized, importers) = tokio::join!(client.recognize(), importers);
+    recognized?;
+    let importers = importers?;
     let excess = Box::pin(over_quota(&importers)).await?;
     let mut images = Box::pin(run_all(&importers, &excess)).await?;
     drop((excess, importers));
@@ -441,17 +443,19 @@ impl<'a> Importer<'a> {
                 ..withheld.unwrap_or(Status::Unchanged).into()
             }));
         }
-        self.check_push().await?;
-        let transfers = async {
-            self.gate.check_unblocked(image).await?;
-            match (self.uploads.find(&self.name, &blobs).await, excess) {
-                // The receiver got these blobs with an earlier bundle, and has deleted them since.
-                (Err(Error::Image(_)), _) if fate == Fate::Overdue => Ok(None),
-                (Ok(_), Some(excess)) => Err(Error::Image(excess.clone())),
-                (transfers, _) => transfers.map(Some),
-            }
-        };
-        Ok(match transfers.await {
+        let (may_push, unblocked, found) = tokio::join!(
+            self.check_push(),
+            self.gate.check_unblocked(image),
+            self.uploads.find(&self.name, &blobs)
+        );
+        may_push?;
+        let transfers = unblocked.and(match (found, excess) {
+            // The receiver got these blobs with an earlier bundle, and has deleted them since.
+            (Err(Error::Image(_)), _) if fate == Fate::Overdue => Ok(None),
+            (Ok(_), Some(excess)) => Err(Error::Image(excess.clone())),
+            (transfers, _) => transfers.map(Some),
+        });
+        Ok(match transfers {
             // No tag depends on an image that the registry has replaced.
             Err(Error::Image(reason)) if withheld.is_some() => Err(Outcome {
                 reason: Some(reason),
