@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::time::timeout_at;
 
 use super::flights::Flight;
-use super::limits::{HOLDERS_MAX, RANGE_AHEAD_BYTES, RANGE_DELAY, SPOOL_WRITES_MAX};
+use super::limits::{HOLDERS_MAX, RANGE_AHEAD_BYTES, RANGE_DELAY};
 use super::metrics::BLOB;
 use super::spool::Spool;
 use super::{CacheError, CachedRepository};
@@ -306,23 +306,19 @@ impl CachedRepository {
     }
 }
 
-/// Copies each chunk to the spool before it passes. The next ones are written meanwhile.
+/// Copies each chunk to the spool as it passes.
 fn spooled(chunks: Chunks, spool: Arc<Spool>, progress: watch::Sender<Progress>) -> Chunks {
     let mut end = 0;
     let copy = move |data: Bytes| {
-        let (spool, offset) = (Arc::clone(&spool), end);
+        let (spool, progress, offset) = (Arc::clone(&spool), progress.clone(), end);
         end += data.len() as u64;
         async move {
             Arc::clone(&spool).write(offset, data.clone()).await?;
-            Ok::<_, CacheError>((data, Progress::Spooling(spool, end)))
+            progress.send_replace(Progress::Spooling(spool, end));
+            Ok::<_, CacheError>(data)
         }
     };
-    let written = chunks.map_ok(copy).try_buffered(SPOOL_WRITES_MAX);
-    let publish = move |(data, reached)| {
-        progress.send_replace(reached);
-        data
-    };
-    written.map_ok(publish).boxed()
+    chunks.and_then(copy).boxed()
 }
 
 /// One client's position in a spool.

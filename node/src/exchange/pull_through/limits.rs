@@ -84,6 +84,3 @@ pub(super) const BLOB_KEPT_MAX: Duration = Duration::from_hours(10 * 365 * 24);
 
 /// How long an image's page says that a tag is held on it, unless a pull finds that it has moved.
 pub(super) const HOLD_TIME: Duration = Duration::from_hours(7 * 24);
-
-/// Chunks of one fetch that are written to its spool concurrently, ahead of the store.
-pub(super) const SPOOL_WRITES_MAX: usize = 4;
