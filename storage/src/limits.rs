@@ -249,7 +249,8 @@ pub(crate) const DIRECT_BLOCK_BYTES: usize = 4096;
 /// Buffers for direct writes that are kept while no upload uses them.
 pub(crate) const DIRECT_UNUSED_MAX: usize = 4;
 
-/// Bytes per direct write. Each write waits for the disk, so a smaller one would limit throughput.
+/// Bytes per direct write. It is the size of a huge page. Each write waits for the disk, so a smaller
+/// one would limit throughput.
 pub(crate) const DIRECT_BATCH_BYTES: usize = 2 << 20;
 
 /// Uploads that may use direct I/O concurrently, each with two buffers. Others use the page cache.

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use bytes::{Buf, Bytes};
-use memmap2::MmapMut;
+use memmap2::{Advice, MmapMut};
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl, statfs};
 use rustix::io::Errno;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -35,6 +35,15 @@ pub(super) fn permits(root: &Path) -> Semaphore {
 /// harmless: every change is a single step.
 static UNUSED: Mutex<Vec<MmapMut>> = Mutex::new(Vec::new());
 
+/// Returns memory in which a buffer can be one huge page. The disk then gets one segment instead of
+/// 512, which a virtual one writes twice as fast. Only that page is ever touched.
+fn map() -> Option<MmapMut> {
+    let memory = MmapMut::map_anon(2 * DIRECT_BATCH_BYTES).ok()?;
+    // The call fails on a kernel that has no huge pages.
+    let _ = memory.advise(Advice::HugePage);
+    Some(memory)
+}
+
 /// The buffers of one upload: one is filled while the other is written.
 #[derive(Debug)]
 pub(super) struct Buffers {
@@ -52,9 +61,10 @@ impl Buffers {
     /// Returns an empty buffer, or `None` if no memory is available.
     pub(super) fn take(self: &Arc<Self>) -> Option<Buffer> {
         let unused = lock(&UNUSED).pop();
+        let memory = unused.or_else(map)?;
         Some(Buffer {
-            // A mapping is page-aligned, as direct I/O requires.
-            memory: unused.or_else(|| MmapMut::map_anon(DIRECT_BATCH_BYTES).ok())?,
+            start: memory.as_ptr().align_offset(DIRECT_BATCH_BYTES),
+            memory,
             length: 0,
             _owner: Arc::clone(self),
         })
@@ -65,13 +75,15 @@ impl Buffers {
 #[derive(Debug)]
 pub(super) struct Buffer {
     memory: MmapMut,
+    /// The offset of the first byte in `memory`.
+    start: usize,
     length: usize,
     _owner: Arc<Buffers>,
 }
 
 impl Buffer {
     pub(super) fn bytes(&self) -> &[u8] {
-        &self.memory[..self.length]
+        &self.memory[self.start..][..self.length]
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -81,7 +93,7 @@ impl Buffer {
     /// Moves as many bytes as fit from the start of `chunk`.
     pub(super) fn fill(&mut self, chunk: &mut Bytes) {
         let end = DIRECT_BATCH_BYTES.min(self.length + chunk.len());
-        chunk.copy_to_slice(&mut self.memory[self.length..end]);
+        chunk.copy_to_slice(&mut self.memory[self.start..][self.length..end]);
         self.length = end;
     }
 
@@ -89,7 +101,7 @@ impl Buffer {
     /// No other write to the file may be in progress.
     pub(super) fn write(&self, file: &File, position: u64) -> io::Result<&[u8]> {
         let flags = fcntl_getfl(file)?;
-        let blocks = &self.memory[..self.length - self.length % DIRECT_BLOCK_BYTES];
+        let blocks = &self.bytes()[..self.length - self.length % DIRECT_BLOCK_BYTES];
         if blocks.is_empty() || fcntl_setfl(file, flags | OFlags::DIRECT).is_err() {
             return Ok(self.bytes());
         }
@@ -117,6 +129,18 @@ mod tests {
     use std::os::unix::fs::FileExt;
 
     use super::*;
+
+    #[test]
+    fn a_buffer_is_one_huge_page() {
+        let buffers = Buffers::acquire(&Arc::new(Semaphore::new(1))).unwrap();
+        let mut buffer = buffers.take().unwrap();
+        buffer.fill(&mut Bytes::from(vec![7; 3 << 20]));
+        let bytes = buffer.bytes();
+        assert_eq!(
+            (bytes.as_ptr().addr() % (2 << 20), bytes.len()),
+            (0, 2 << 20)
+        );
+    }
 
     #[test]
     fn rejected_direct_write_is_left_for_a_buffered_write() {
