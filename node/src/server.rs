@@ -272,11 +272,11 @@ async fn start_guard(
     }
     let authenticator = match backend {
         Some(backend) => {
-            let (access, datadir) = (config.access.as_ref(), &environment.directories.metadata);
+            let datadir = &environment.directories.metadata;
             let local_after = policy.reads().local_after;
             let keyring = &environment.keyring;
             let started =
-                Authenticator::start(backend, access, datadir, metadata, keyring, local_after);
+                Authenticator::start(backend, config, datadir, metadata, keyring, local_after);
             Some(started.await.map_err(Stopped::Start)?)
         }
         None => None,

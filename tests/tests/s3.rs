@@ -5,10 +5,12 @@ mod mock;
 mod unreadable;
 mod unwritable;
 
-use roadstead_tests::cli::run_cli;
+use roadstead_tests::cli::{run_cli, run_cli_json};
 use roadstead_tests::fixture::{digest, random};
+use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, Upload};
 
+use crate::auth::fixture as users;
 use crate::upkeep::scenario::{findings, wait_for_condition, wait_until_cleared};
 use mock::{Mock, PART_BYTES};
 
@@ -220,4 +222,27 @@ fn a_node_without_a_data_directory_remembers_its_login() {
     registry.variable("REGISTRY_AUTH", "none");
     registry.restart();
     registry.client().get("/v2/").expect(200);
+}
+
+#[test]
+fn a_node_without_a_data_directory_ends_the_tokens_of_a_removed_htpasswd_user() {
+    let store = Mock::start();
+    let mut registry = users::start(store.stateless());
+    let tokens = ["root", "writer"].map(|it| users::signed_in(&registry, it).create_token("3600"));
+    registry.stop();
+    let root = users::entry("root", users::PASSWORD);
+    users::write(&registry, "htpasswd", &root);
+    registry.run();
+    until("the token is revoked", LONG, || {
+        let user = run_cli_json(&registry, &["user", "show", "writer"]);
+        (user["tokens"].as_array()?.is_empty()).then_some(())
+    });
+
+    users::write_users(&registry);
+    registry.restart();
+    let status = |token: String| {
+        let client = users::client(&registry, &users::basic("token", &token));
+        client.get("/v2/").status
+    };
+    assert_eq!(tokens.map(status), [200, 401]);
 }

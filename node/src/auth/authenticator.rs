@@ -23,7 +23,7 @@ use crate::base::net::tls::PeerIdentity;
 use crate::base::secrets::Keyring;
 use crate::base::task::spawn_local;
 use crate::config::sign_in::Namespace;
-use crate::config::{Access, ROBOT_PREFIX, Rules};
+use crate::config::{NodeConfig, ROBOT_PREFIX, Rules};
 
 const REVOKED: AuthError =
     AuthError::InvalidToken("the personal token is unknown, revoked or expired");
@@ -78,12 +78,13 @@ impl Authenticator {
     /// After `local_after` without a quorum, reads are authenticated against local state.
     pub(crate) async fn start(
         backend: Backend,
-        access: Option<&Access>,
+        config: &NodeConfig,
         datadir: &Path,
         metadata: &Metadata,
         keyring: &Keyring,
         local_after: Duration,
     ) -> Result<Self, String> {
+        let access = config.access.as_ref();
         let issuer = match access {
             Some(access) => Some(
                 Issuer::start(
@@ -110,7 +111,7 @@ impl Authenticator {
                 Arc::clone(users),
                 metadata.clone(),
                 keyring.clone(),
-                Roster::open(datadir)?,
+                Roster::open(datadir, config.archive.is_only_copy)?,
                 upgraded_at,
                 local_after,
             )),

@@ -69,10 +69,12 @@ pub(super) struct Roster {
     entries: Mutex<Entries>,
     /// Whether no earlier start has left a record.
     pub(super) is_new: bool,
+    /// Whether the node has no data directory, so that no start leaves one.
+    pub(super) is_temporary: bool,
 }
 
 impl Roster {
-    pub(super) fn open(datadir: &Path) -> Result<Self, String> {
+    pub(super) fn open(datadir: &Path, is_temporary: bool) -> Result<Self, String> {
         let path = datadir.join(FILE);
         let stored = match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -87,6 +89,7 @@ impl Roster {
         Ok(Self {
             path,
             is_new: stored.is_none(),
+            is_temporary,
             entries: Mutex::new(stored.unwrap_or_default()),
         })
     }

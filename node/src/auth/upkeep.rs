@@ -92,15 +92,15 @@ async fn apply(accounts: &Accounts, name: &str, change: Change) -> Result<(), Ac
     }
 }
 
-/// Whether release 0.6 has left the tokens of a name that neither the file nor a local user has.
+/// Whether a name has left the file without a record, because release 0.6 or a node without a data
+/// directory keeps none. Any other node that lacks a name may only have an old file.
 fn is_orphaned(accounts: &Accounts, name: &str) -> bool {
     let (metadata, file) = (&accounts.metadata, accounts.users.file.as_ref());
+    let is_upgrade = (metadata.feature_level()).is_ok_and(|it| it < level::PROVIDER_CHECKS);
     accounts.roster.is_new
+        && (is_upgrade || accounts.roster.is_temporary)
         && Namespace::split(name).is_none()
         && file.is_some_and(|it| it.user(name).is_none())
-        && metadata
-            .feature_level()
-            .is_ok_and(|it| it < level::PROVIDER_CHECKS)
         && metadata
             .resources()
             .is_ok_and(|it| it.get(Kind::User, name).is_none())

@@ -95,9 +95,9 @@ def create_personal_token(world, rng):
 
 
 @operation("access")
-def reuse_name(world: World, rng: random.Random) -> None:
+def reuse_name(world: World, _rng: random.Random) -> None:
     """A personal token outlasts the absence of its user's htpasswd entry, unless another entry returns."""
-    site, name, path = rng.choice(world.sites), f"leaver{len(world.history)}", world.directory / "htpasswd"
+    site, name, path = world.cluster, f"leaver{len(world.history)}", world.directory / "htpasswd"
     others = path.read_text()
     world.log(f"  {site.name}: {name} leaves the htpasswd file twice")
 
