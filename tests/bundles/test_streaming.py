@@ -12,8 +12,11 @@ from peak import peak_bytes
 from sites import Site
 from stage import ENDED_WITHIN
 
-IMAGES, LAYER_BYTES = 24, 128 << 10
-LARGE_BYTES = 96 << 20
+# A kill loses the uploads in flight. An import sends four layers of this size at a time, but 64 smaller ones.
+IMAGES, LAYER_BYTES = 24, 320 << 10
+SMALL_BYTES, LARGE_BYTES = 12 << 20, 320 << 20
+# What the downloads of one process may read ahead, and the variation between runs.
+READ_AHEAD_BYTES, NOISE_BYTES = 128 << 20, 32 << 20
 QUIET = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
 
 
@@ -32,7 +35,7 @@ class Streaming(BundleCase):
         total = self.create("bundle")["bytes"]
         self.assertEqual([path.name for path in self.directory.glob("bundle*")], ["bundle"])
 
-        self.kill(self.receiver, total * 3 // 4, "import", "bundle")
+        self.kill(self.receiver, total * 2 // 3, "import", "bundle")
         self.assert_received({f"app:{tag}": images[f"app:{tag}"] for tag in self.receiver.tags(self.app) or []})
         self.assertIn(self.load("bundle")["uploaded_bytes"], range(1, total * 3 // 4))
         self.assert_received(images)
@@ -57,16 +60,16 @@ class Streaming(BundleCase):
         return peak, shown.decode()
 
     @slow
-    def test_a_large_blob_shows_progress_and_needs_no_more_memory(self) -> None:
+    def test_a_large_blob_shows_progress_and_needs_bounded_memory(self) -> None:
         peaks = {}
-        for name, size in (("small", LARGE_BYTES // 8), ("large", LARGE_BYTES)):
+        for name, size in (("small", SMALL_BYTES), ("large", LARGE_BYTES)):
             blob, diff_id = self.layout.big_layer(size, f"{self.project}/{name}")
             digest = self.push(f"app:{name}", self.layout.image_of([blob], [diff_id]))
             created = self.on_a_terminal(self.sender, "create", f"{self.app}:{name}", "--split=64MiB", "-o", name)
             imported = self.on_a_terminal(self.receiver, "import", name)
             peaks[name] = created[0], imported[0]
             self.assert_received({f"app:{name}": digest})
-        for small, large in zip(*peaks.values(), strict=True):
-            self.assertLess(large - small, LARGE_BYTES / 4, peaks)
+        for small, large, buffered in zip(*peaks.values(), (READ_AHEAD_BYTES, 0), strict=True):
+            self.assertLess(large - small, buffered + NOISE_BYTES, peaks)
         for _, shown in (created, imported):
             self.assertRegex(shown, r"\d+(\.\d+)? ?(MiB|%)")
