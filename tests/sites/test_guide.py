@@ -19,7 +19,7 @@ from machines import Network, Site
 
 HERE = Path(__file__).resolve().parent
 GUIDE = HERE.parents[1] / "docs/guides/second-site.md"
-REFUSED = 7
+UNREACHABLE, REFUSED = 6, 7
 TEAM = [
     {"kind": "User", "name": credentials.USER, "passwordhash": credentials.HASH},
     {"kind": "Group", "name": "readers", "members": [credentials.USER]},
@@ -235,6 +235,13 @@ class Guide(unittest.TestCase):
             self.assertLessEqual(pushed.keys(), self.tags(site))
             self.assertIn("UNAUTHORIZED", self.runtime.refusal("prod/web:1"))
 
+    def promote(self, site):
+        """Repeats the command if its node dies before it has connected."""
+        result = self.shell(f"roadstead site promote --context {site.name}", statuses=[0, UNREACHABLE])
+        if result.returncode:
+            self.assertIn("cannot connect", result.stderr)
+            self.admin(site, "site promote")
+
     def test_a_leader_dies_during_a_promotion(self):
         self.drill()
         rounds = [(self.west, self.west), (self.east, self.west), (self.west, self.east), (self.east, self.east)]
@@ -243,7 +250,7 @@ class Guide(unittest.TestCase):
             self.admin(primary, f"project create round{number}")
             with self.builder.load(f"builds/round{number}") as (pushed, _), ThreadPoolExecutor() as pool:
                 until("the load has pushed an image", lambda pushed=pushed: pushed)
-                before, promotion = set(pushed), pool.submit(self.admin, promoted, "site promote")
+                before, promotion = set(pushed), pool.submit(self.promote, promoted)
                 # Each round meets another step of the promotion.
                 time.sleep(0.3 + 0.3 * number)
                 victim.kill(leader)

@@ -37,7 +37,10 @@ fn gateway(address: &str) -> Scripted {
         request
             .headers
             .insert("accept".into(), MANIFESTS.join(", "));
-        forward(&address, &request)
+        // Distribution responds with 500 to a request that reads a tag while it is being written.
+        let is_final = |reply: &Reply| reply.status != 500 || request.method() != "HEAD";
+        let attempt = || Some(forward(&address, &request)).filter(is_final);
+        until("Distribution reads the tag", LONG, attempt)
             .with("docker-distribution-api-version", "registry/2.0")
             .with("x-request-id", "none")
     });
