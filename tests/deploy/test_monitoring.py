@@ -108,7 +108,7 @@ class Cluster(unittest.TestCase):
         (files / "report").write_text("app:running")
         run(BINARY, "in-use", "report", "--source=prod", files / "report", "--address=127.0.0.1:5013")
         run(BINARY, "image", "block", "app:running", "--reason=leaked", "--address=127.0.0.1:5013")
-        wait_for("a refused image", lambda: query('ALERTS{alertname="RoadsteadRunningImageRefused",cause=~"app:running@.*"}'))
+        self.assert_alert("RoadsteadRunningImageRefused")
 
         shutil.rmtree(self.data / "blobs/roadstead/v1/objects")
         self.assertRaises(AssertionError, client.pull)
