@@ -41,11 +41,11 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Returns whether `datadir` contains no node data.
+    /// Returns whether `datadir` contains no node data. One that cannot be read may contain some.
     pub(crate) fn is_fresh(datadir: &Path) -> bool {
         [FILE, "log", "state"]
             .iter()
-            .all(|name| !datadir.join(name).exists())
+            .all(|name| matches!(datadir.join(name).try_exists(), Ok(false)))
     }
 
     /// Whether `datadir` belongs to a node that was given an ID.

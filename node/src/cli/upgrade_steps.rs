@@ -22,12 +22,10 @@ impl History {
             return Self::Unknown;
         };
         // Every start writes the token, and no earlier release did.
-        if datadir.join(admin_token::FILE).exists() {
-            Self::ThisRelease
-        } else if Metadata::is_fresh(datadir) {
-            Self::Unknown
-        } else {
-            Self::EarlierRelease
+        match datadir.join(admin_token::FILE).try_exists() {
+            Ok(true) => Self::ThisRelease,
+            Ok(false) if !Metadata::is_fresh(datadir) => Self::EarlierRelease,
+            _ => Self::Unknown,
         }
     }
 }

@@ -151,10 +151,11 @@ impl Destination {
             }
             DataDirectory::Temporary => return Err(RestoreError::NoFolder),
         };
-        if Metadata::discard_unused(&datadir).is_err() || !Metadata::is_fresh(&datadir) {
-            return Err(RestoreError::NotEmpty(datadir));
+        match Metadata::discard_unused(&datadir) {
+            Ok(()) if Metadata::is_fresh(&datadir) => Ok(Self { datadir, scratch }),
+            Err(error @ OpenError::Folder { .. }) => Err(error.into()),
+            _ => Err(RestoreError::NotEmpty(datadir)),
         }
-        Ok(Self { datadir, scratch })
     }
 
     /// Archives the result if the directory is temporary, so that the next start finds it.

@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use roadstead_tests::cli::CliOutput;
 use roadstead_tests::directory::{files, snapshot};
 use roadstead_tests::{Registry, Setup};
 
@@ -111,6 +112,34 @@ fn data_directory_with_content_read_only() {
     let directory = registry.data().display().to_string();
     check_refused(&mut registry, &[&directory, "denied"]);
     set_writable(&registry.data(), true);
+}
+
+#[test]
+fn unreadable_metadata_is_not_taken_for_missing() {
+    let mut registry = Registry::start_unprivileged(Setup::default());
+    registry.repository("start/image").push_image("latest", 1);
+    registry.stop();
+    let (metadata, config) = (registry.metadata(), registry.config());
+    let set_mode = |mode| fs::set_permissions(&metadata, fs::Permissions::from_mode(mode)).unwrap();
+    // A restore as root leaves a directory that the node's user cannot enter.
+    set_mode(0);
+    let words = [metadata.to_str().unwrap(), "denied"];
+    registry.run_until_exit().expect_failure(&words);
+    for arguments in [
+        "garbage-collect --dry-run",
+        "cluster backup file --config",
+        "cluster restore --from-store --config",
+    ] {
+        let mut command = registry.bare_command();
+        command.current_dir(registry.directory());
+        command.env("REGISTRY_CLUSTER_ADMIN_ADDR", "127.0.0.1:0");
+        let output = command.args(arguments.split(' ')).arg(&config).output();
+        let output = CliOutput::from(output.unwrap());
+        let is_explained = words.iter().all(|word| output.stderr.contains(word));
+        assert!(is_explained && output.code != Some(0), "{output:?}");
+    }
+    set_mode(0o700);
+    check_recovered(&mut registry);
 }
 
 #[test]

@@ -38,7 +38,7 @@ pub(crate) async fn resolve(config: &mut NodeConfig) -> Option<Driver> {
 
 async fn label_of(driver: &Driver) -> Result<Option<Label>, StoreError> {
     // Opening would create a directory that the operator has removed.
-    if matches!(driver, Driver::Filesystem { root } if !root.exists()) {
+    if matches!(driver, Driver::Filesystem { root } if matches!(root.try_exists(), Ok(false))) {
         return Ok(None);
     }
     let store = timely(Box::pin(store::open(driver.clone()))).await?;
