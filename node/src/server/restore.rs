@@ -36,7 +36,7 @@ use uuid::Uuid;
 use super::limits::{LOG_ENTRIES_KEPT, SNAPSHOT_AFTER_ENTRIES};
 use super::scratch::Scratch;
 use super::{bootstrap, stateless};
-use crate::base::error::outcome;
+use crate::base::error::{outcome, with_causes};
 use crate::base::integrity::marker::StoreGuard;
 use crate::base::integrity::{divergence, ownership};
 use crate::config::limits::PROPOSAL_TIMEOUT;
@@ -105,6 +105,13 @@ pub(crate) enum RestoreError {
     /// A store operation failed.
     #[error("object store error: {0}")]
     Store(#[from] roadstead_storage::Error),
+    /// The store refused to read the archive, or did not respond.
+    #[error(
+        "cannot read the archive, which has the later revocations ({}); correct that and restore \
+         again. If the archive is lost, first move `roadstead/v1/archive` out of the store",
+        with_causes(.0)
+    )]
+    ArchiveWithheld(roadstead_storage::Error),
     /// The backup cannot be read, or the data directory cannot be written.
     #[error("{0}")]
     Folder(#[from] OpenError),

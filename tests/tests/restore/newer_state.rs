@@ -1,6 +1,7 @@
 //! Newer state is never discarded silently.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 
 use roadstead_tests::archive::{assert_pulls, wait_until_archived};
 use roadstead_tests::cli::{CliOutput, run_cli, run_cli_json, run_on_terminal};
@@ -109,6 +110,39 @@ fn backup_is_restored_although_the_archive_is_corrupt() {
         .expect_exit(0)
         .stdout;
     assert!(restored.contains("cannot read the latest archived state"));
+    registry.run();
+    assert_pulls(&registry.repository("app"), "latest", &tree::image(1));
+}
+
+#[test]
+fn backup_is_not_restored_while_the_archive_is_denied() {
+    let mut registry = Registry::start_unprivileged(Setup::default());
+    registry.repository("app").push_image("latest", 1);
+    back_up(&registry);
+    lose_metadata(&mut registry);
+    let set_mode = |path, mode| fs::set_permissions(path, fs::Permissions::from_mode(mode));
+    let (backup, archive) = (
+        registry.directory().join("backup"),
+        registry.data().join("roadstead/v1/archive"),
+    );
+    set_mode(&backup, 0o644).unwrap();
+    let restore = || {
+        let mut command = registry.bare_command();
+        command.args(["cluster", "restore"]).arg(&backup);
+        command.arg("--config").arg(registry.config());
+        command.env("ROADSTEAD_HEARTBEAT_MS", "100");
+        CliOutput::from(command.output().unwrap())
+    };
+
+    set_mode(&archive, 0).unwrap();
+    let error = restore().expect_exit(1).stderr;
+    for words in ["revocations", "permission denied", "restore again"] {
+        assert!(error.contains(words), "{error}");
+    }
+    assert!(!registry.metadata().exists());
+
+    set_mode(&archive, 0o700).unwrap();
+    restore().expect_exit(0);
     registry.run();
     assert_pulls(&registry.repository("app"), "latest", &tree::image(1));
 }

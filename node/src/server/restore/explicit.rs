@@ -11,6 +11,7 @@ use roadstead_proto::rpc::admin::{BackupHead, BackupPiece};
 use roadstead_storage::{BlobStore, Marker};
 use tokio::sync::mpsc;
 
+use super::later::Later;
 use super::preview::Preview;
 use super::{BlobCheck, Carried, Destination, Plan, RestoreError, install, read_marker};
 use crate::config::NodeConfig;
@@ -188,11 +189,14 @@ impl<'a> Session<'a> {
     }
 
     async fn preview(&self, state: &Rebuilt, may_be_older: bool) -> Result<Preview, RestoreError> {
-        let latest = may_be_older.then(|| self.recovery(None));
+        let later = match may_be_older {
+            true => Later::load(state, &self.recovery(None)).await,
+            false => Ok(Later::default()),
+        };
         let preview = Preview::of(
             state,
             self.store.as_ref(),
-            latest,
+            later.map_err(RestoreError::ArchiveWithheld)?,
             self.request.rewinds_all,
             self.request.events,
         );

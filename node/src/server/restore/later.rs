@@ -6,6 +6,7 @@ use std::io;
 use roadstead_cluster::metadata::carry::{self, Amendment};
 use roadstead_cluster::metadata::{Fault, View, review};
 use roadstead_cluster::{Replay, milliseconds, unix_ms};
+use roadstead_storage::Error as StoreError;
 
 use super::absent_signatures::{self, States};
 use super::limits::{archive_silence, review_items_max};
@@ -38,15 +39,22 @@ pub(super) fn read<T>(
         .map_err(|error| Fault::Read(error.into()))
 }
 
+/// Whether the store refused a read or did not respond, which says nothing about the object.
+fn is_withheld(error: &StoreError) -> bool {
+    matches!(error, StoreError::PermissionDenied { .. }) || error.is_outage() && !error.is_damage()
+}
+
 impl Later {
-    pub(super) async fn load(state: &Rebuilt, recovery: &Recovery<'_>) -> Self {
+    /// Fails if the store withholds an archive that may be intact.
+    pub(super) async fn load(state: &Rebuilt, recovery: &Recovery<'_>) -> Result<Self, StoreError> {
         let mut later = Self::default();
-        // A backup must stay restorable when the archive is not.
+        // A backup must stay restorable when the archive is lost or damaged.
         match Box::pin(later.replay(state, recovery)).await {
             Ok(()) => {}
             Err(archive::Error::Empty) => {
                 later.gap = Some("the store has no metadata archive".to_owned())
             }
+            Err(archive::Error::Store(error)) if is_withheld(&error) => return Err(error),
             Err(error) => {
                 later.gap = Some(format!(
                     "cannot read the latest archived state, which may be newer and may have garbage \
@@ -55,7 +63,7 @@ impl Later {
                 ))
             }
         }
-        later
+        Ok(later)
     }
 
     async fn replay(

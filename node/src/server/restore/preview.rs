@@ -16,7 +16,7 @@ use super::later::Later;
 use super::limits::{BLOBS_NAMED, REPOSITORIES_NAMED, ROWS_PER_STEP, TAGS_NAMED};
 use super::objects::Search;
 use crate::auth::enforcement::logged_requirement;
-use crate::maintenance::archive::{Position, Rebuilt, Recovery};
+use crate::maintenance::archive::{Position, Rebuilt};
 use crate::maintenance::verify::limits::RESTORE_CHECK_CONCURRENCY;
 use crate::maintenance::verify::{Event, Report};
 use crate::manage::resources::reversal::Reversal;
@@ -80,19 +80,14 @@ pub(crate) struct Blobs {
 }
 
 impl Preview {
-    /// Amends `state` from the states that `latest` can rebuild, and compares it with them and with
-    /// the store.
-    pub(crate) async fn of(
+    /// Amends `state` from the later states, and compares it with them and with the store.
+    pub(super) async fn of(
         state: &Rebuilt,
         store: &dyn BlobStore,
-        latest: Option<Recovery<'_>>,
+        later: Later,
         rewinds_all: bool,
         events: &mpsc::Sender<Event>,
     ) -> io::Result<Self> {
-        let later = match &latest {
-            Some(recovery) => Later::load(state, recovery).await,
-            None => Later::default(),
-        };
         let (mut carried, reversal) = later.carry(&state.replay, rewinds_all)?;
         let _ = events
             .send(Event::Progress("repaired blobs", Report::default()))
