@@ -123,6 +123,8 @@ class Cluster(unittest.TestCase):
         # These nodes have no blob cache, so its hit ratio is 0 / 0.
         expressions = [f"count({e})" if "blob_cache_hits" in e else e for e in expressions]
         expressions += re.findall(r"\b(?:roadstead|registry_http)_\w+", ALERTS.read_text() + json.dumps(dashboard["templating"]))
+        # Only a paired site has these metrics, so the tests of pairs check them.
+        expressions = [e for e in expressions if not e.startswith("roadstead_site_")]
         wait_for("data for every query", lambda: not self.assertEqual([e for e in expressions if not query(e)], []))
 
         # A leader that loses both followers may still consider itself the leader.

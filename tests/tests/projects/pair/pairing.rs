@@ -236,3 +236,21 @@ fn unpairing_ends_both_halves() {
         site.app().get_manifest("1").expect(200);
     }
 }
+
+#[test]
+fn both_sites_export_the_metrics_that_the_alerts_use() {
+    let setup = || Setup::default().with("access", ACCESS).with_debug();
+    let [east, west] = ["east", "west"].map(|name| Site::start_with(name, setup()));
+    copy_htpasswd(&east, &west);
+    run_pair(&east, &west, "").expect_exit(0);
+    let alerts = include_str!("../../../../deploy/monitoring/alerts.yml");
+    let words = alerts.split(['(', ')']);
+    let names = Vec::from_iter(words.filter(|it| it.starts_with("roadstead_site_")));
+    assert_eq!(names.len(), 2);
+    for site in [&east, &west] {
+        let metrics = site.node.settled_metrics();
+        for name in &names {
+            assert!(metrics.contains(&format!("\n{name} ")), "{name}");
+        }
+    }
+}
