@@ -17,7 +17,7 @@ from kit.processes import BINARY, execute
 from kit.waiting import wait_for
 from unit import Unit
 
-FAKETIME, *_ = glob.glob("/usr/lib*/faketime/libfaketime.so.1") + glob.glob("/usr/lib/*/faketime/libfaketime.so.1")
+FAKETIME, *_ = glob.glob("/usr/lib*/faketime/libfaketimeMT.so.1") + glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
 # crane would also try plain HTTP on a private address, so these are from a range for documentation.
 PROXY, STORE = "192.0.2.1", "192.0.2.2"
 HOSTS = [f"192.0.2.1{number}" for number in range(1, 6)]

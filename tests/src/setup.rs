@@ -198,6 +198,8 @@ impl Setup {
 }
 
 /// Finds libfaketime in `/usr/lib*` and the subdirectories of `/usr/lib`, as `deploy/setup` does.
+///
+/// Only the `MT` build is thread-safe. The other one returns the real time to some concurrent calls.
 pub fn faketime() -> PathBuf {
     let within = |directory: &str| {
         let entries = fs::read_dir(directory).into_iter().flatten();
@@ -207,7 +209,7 @@ pub fn faketime() -> PathBuf {
         |directory: &PathBuf| directory.display().to_string().starts_with("/usr/lib");
     let directories = within("/usr").filter(is_library_directory);
     let directories = directories.chain(within("/usr/lib"));
-    let mut paths = directories.map(|directory| directory.join("faketime/libfaketime.so.1"));
+    let mut paths = directories.map(|directory| directory.join("faketime/libfaketimeMT.so.1"));
     let found = paths.find(|path| path.is_file());
     found.expect("libfaketime is installed (`deploy/setup test` does)")
 }
