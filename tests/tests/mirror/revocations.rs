@@ -456,6 +456,32 @@ fn a_signature_that_arrives_during_a_slow_copy_is_kept() {
 }
 
 #[test]
+fn a_signature_that_its_source_deletes_during_a_copy_stays_revoked() {
+    let source = site();
+    let (address, link) = (source.address(), Scripted::start(Reply::status(404)));
+    let target = replicating("pull", &link.url(), json!({ "manual": true }));
+    let [app, copy] = [&source, &target].map(|site| site.repository("app"));
+    let [signature, _] = [&app, &copy].map(|it| attach(it, &put(it, "v1", note("image")), 1));
+    let digest = signature.manifest.digest();
+    copy.delete_manifest(&digest).expect(202);
+
+    // The rule has just downloaded the signature when the revocation reaches its source.
+    let download = format!("GET /v2/app/manifests/{digest}");
+    let (revoked, revocation) = (digest.clone(), Once::new());
+    link.script(move |request| {
+        let reply = forward(&address, request);
+        if request.line == download {
+            revocation.call_once(|| drop(app.delete_manifest(&revoked).expect(202)));
+        }
+        reply
+    });
+    changes(&target);
+    for site in [&source, &target] {
+        site.repository("app").head_manifest(&digest).expect(404);
+    }
+}
+
+#[test]
 fn a_revocation_reaches_three_sites_and_can_be_undone() {
     // A hub with two-way push rules, and sites that all pull from each other.
     let hub: [&[usize]; 3] = [&[1], &[0, 2], &[1]];

@@ -50,6 +50,12 @@ impl Side {
         }
     }
 
+    /// Describes a source by the manifest that a copy is about to write. Whatever its `history` does
+    /// not show as present is of unknown age, and undoes no deletion.
+    pub(crate) fn offering(digest: &Digest, list: Option<&Document>, history: History) -> Self {
+        Self::new(Some(&Head::new(digest.clone(), "", Some(0))), list, history)
+    }
+
     /// Counts all that this site lacks of `other` as deleted, unless it has a record of its own.
     pub(crate) fn presume_deleted(&mut self, other: &Self) {
         let at = u64::MAX;

@@ -110,13 +110,12 @@ impl<'a> Importer<'a> {
         if head.is_some() && attachment.is_list() {
             list = Some(unthrottled(|| client.manifest(name, &attachment.reference)).await?);
         }
-        let value = offered.map(|it| &it.digest);
         let history = unthrottled(|| client.history(name, attachment)).await?;
         let target = Side::new(head, list.as_ref(), history);
-        // A bundle can be of any age, so it undoes no deletion.
-        let old = value.map(|digest| Head::new(digest.clone(), "", Some(0)));
-        let offered = offered.filter(|_| attachment.is_list());
-        let source = Side::new(old.as_ref(), offered, History::default());
+        let source = offered.map_or_default(|it| {
+            let list = attachment.is_list().then_some(it);
+            Side::offering(&it.digest, list, History::default())
+        });
         let may = Powers {
             forces: self.options.is_forced,
             ..Powers::default()

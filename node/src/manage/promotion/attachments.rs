@@ -16,6 +16,7 @@ use super::source::{Image, Part};
 use crate::base::error::{OperationError, RegistryError};
 use crate::base::image::Signatures;
 use crate::base::image::attachments::{Action, Plan, Powers, Reason, Side};
+use crate::base::remote_registry::Document;
 use crate::base::remote_registry::history::{Attachment, Standing};
 use crate::base::remote_registry::sites::OfferedSignature;
 use crate::content::registry::{Registry, attachments};
@@ -32,10 +33,12 @@ pub(super) struct Differences {
     pub(super) kept: Vec<String>,
 }
 
+/// `offered` is the manifest that the copy has read, which the source may have deleted since.
 fn plan(
     view: &dyn View,
     names: [&RepositoryName; 2],
     attachment: &Attachment,
+    offered: Option<&Document>,
 ) -> Result<Plan, Fault> {
     let [source, target] = names.map(|name| {
         let digest = match &attachment.reference {
@@ -49,7 +52,12 @@ fn plan(
         let digest = digest.and_then(|it| it.parse().ok());
         Ok::<_, Fault>(Side { digest, history })
     });
-    Ok(Plan::of(&source?, &target?, Powers::default()))
+    let mut source = source?;
+    if let Some(it) = offered {
+        let list = attachment.is_list().then_some(it);
+        source = Side::offering(&it.digest, list, source.history);
+    }
+    Ok(Plan::of(&source, &target?, Powers::default()))
 }
 
 pub(super) fn describe(name: &RepositoryName, reference: &Reference) -> String {
@@ -75,7 +83,8 @@ pub(super) async fn compare(
                 .map(|it| Attachment::referrer(&part.document.digest, &it.digest)),
         };
         if let Some(attachment) = attachment {
-            let plan = registry.read_local(|view| plan(view, names, &attachment))?;
+            let offered = Some(&part.document);
+            let plan = registry.read_local(|view| plan(view, names, &attachment, offered))?;
             let signs_root = format_for(&part, &root).is_some();
             is_signed |= signs_root && !plan.leaves_nothing();
             if plan.has(Action::LeaveOut) {
@@ -103,7 +112,7 @@ pub(super) async fn compare(
     }
     for Part { document, .. } in &image.parts {
         for attachment in registry.read_local(|view| present(view, name, &document.digest))? {
-            let plan = registry.read_local(|view| plan(view, names, &attachment))?;
+            let plan = registry.read_local(|view| plan(view, names, &attachment, None))?;
             if plan.has(Action::Keep(Reason::MayNotDelete))
                 && (attachment.is_list() || !plan.has(Action::Copy))
             {

@@ -153,3 +153,24 @@ fn a_list_that_cannot_be_read_covers_the_signatures_of_its_time() {
     assert_eq!(plan.action("old"), Some(Action::LeaveOut));
     assert_eq!(plan.action("new"), Some(Action::Copy));
 }
+
+#[test]
+fn what_the_source_deletes_during_a_copy_undoes_no_deletion() {
+    let digest = Algorithm::Sha256.digest(b"signature");
+    let history = |trace: Option<Trace>| History {
+        traces: BTreeMap::from_iter(trace.map(|it| (digest.to_string(), it))),
+        ..History::default()
+    };
+    for (source, target, expected) in [
+        (deleted(9), deleted(5), Action::LeaveOut),
+        (deleted(9), passed_on(5), Action::LeaveOut),
+        (removed(false), passed_on(5), Action::LeaveOut),
+        (own(9), passed_on(5), Action::Copy),
+        (None, None, Action::Copy),
+    ] {
+        let ours = Side::offering(&digest, None, history(source));
+        let theirs = Side::new(None, None, history(target));
+        let action = Plan::of(&ours, &theirs, Powers::default()).action(digest.as_str());
+        assert_eq!(action, Some(expected), "{source:?} {target:?}");
+    }
+}

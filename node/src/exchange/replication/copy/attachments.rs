@@ -149,13 +149,15 @@ impl ImageCopy<'_> {
         Ok(true)
     }
 
-    /// Returns whether the target has deleted a referrer that it lacks.
+    /// Returns whether a referrer that the target lacks has been deleted, at either site.
     pub(super) async fn leaves_out(&self, referrer: Attachment) -> Result<bool, Error> {
         if self.copier.rule.is_none_or(|rule| rule.config.forces) {
             return Ok(false);
         }
-        let source = self.at_source(&referrer.reference).await?;
-        let comparison = self.compare(&referrer, source.as_ref(), None).await?;
+        let Some(source) = self.at_source(&referrer.reference).await? else {
+            return Ok(true);
+        };
+        let comparison = self.compare(&referrer, Some(&source), None).await?;
         let is_left_out = comparison.plan.has(Action::LeaveOut);
         lock(&self.findings)
             .left_out

@@ -116,7 +116,7 @@ impl ImageCopy<'_> {
         })
     }
 
-    /// Returns `false` for a referrer that the target has deleted.
+    /// Returns `false` for a referrer that has been deleted.
     async fn write(&self, document: &Document, push: Option<u64>) -> Result<bool, Error> {
         let (name, times) = (
             Reference::Digest(document.digest.clone()),
