@@ -205,8 +205,8 @@ stores-short: ## Run the quick store tests against one object store (STORES)
 	@deploy/setup stores-short
 	$(build_test)
 	tests/stores/run $(or $(STORES),minio) -- $(suite) stores \
-		@applicable conflicts contract paging requests chunks_of_1_mib damage leftovers serving minio \
-		middleware stateless blob_cache ranged_reads --test-threads 1
+		@applicable $(or $(ONLY),conflicts contract paging requests chunks_of_1_mib damage leftovers serving \
+		minio middleware stateless blob_cache ranged_reads) --test-threads 1
 	tests/stores/run $(or $(STORES),minio) -- env $(several) $(suite) endpoints
 
 drivers-short: ## Run the quick tests of the GCS, Azure and Swift drivers (STORES)
