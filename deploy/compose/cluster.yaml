@@ -8,7 +8,7 @@ name: roadstead-cluster
 include: [scanner.yaml]
 
 x-image: &image
-  image: ${ROADSTEAD_IMAGE:-localhost/roadstead:0.7.0}
+  image: ${ROADSTEAD_IMAGE:-localhost/roadstead:0.8.0}
   pull_policy: never
 
 x-restricted: &restricted

@@ -5,7 +5,7 @@ include: [scanner.yaml]
 
 services:
   registry:
-    image: ${ROADSTEAD_IMAGE:-localhost/roadstead:0.7.0}
+    image: ${ROADSTEAD_IMAGE:-localhost/roadstead:0.8.0}
     build:
       context: ../..
       dockerfile: deploy/Dockerfile

@@ -21,7 +21,7 @@ services:
 
   scanner:
     profiles: [scanner]
-    image: ${ROADSTEAD_IMAGE:-localhost/roadstead:0.7.0}
+    image: ${ROADSTEAD_IMAGE:-localhost/roadstead:0.8.0}
     pull_policy: never
     restart: unless-stopped
     user: "65532:65532"

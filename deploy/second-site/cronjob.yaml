@@ -36,7 +36,7 @@ spec:
           containers:
             - name: transfer
               # Replace this with your copy of Roadstead's image.
-              image: localhost/roadstead:0.7.0
+              image: localhost/roadstead:0.8.0
               command:
                 - sh
                 - -euc
