@@ -54,7 +54,6 @@ mod tags;
 mod tls_files;
 mod tokens;
 mod trash;
-mod upgrade_steps;
 mod uploads;
 mod upstream;
 mod usage;
@@ -401,9 +400,6 @@ fn check(path: Option<PathBuf>) -> ExitCode {
         && enforcement::has_lost_rules(&loaded.config, datadir)
     {
         print_warning(enforcement::MISSING_RULES);
-    }
-    for step in upgrade_steps::pending(&loaded) {
-        print_note(&format!("upgrade from 0.6: {step}"));
     }
     let source = loaded
         .source

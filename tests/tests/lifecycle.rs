@@ -11,4 +11,3 @@ mod private_files;
 mod restart;
 mod sealing;
 mod shutdown;
-mod upgrade_steps;

@@ -4,12 +4,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use roadstead_cluster::metadata::level::TAG_SELECTORS;
-use roadstead_cluster::policy::uses_selectors;
 use roadstead_proto::rpc::policy::policies_client::PoliciesClient;
 use roadstead_proto::rpc::policy::{
-    ApplyPolicyRequest, ApplyPolicyResponse, GetPolicyRequest, ImmutabilityRule,
-    ListExpiredTagsRequest, Policy,
+    ApplyPolicyRequest, ApplyPolicyResponse, GetPolicyRequest, ListExpiredTagsRequest, Policy,
 };
 use serde_json::{Value, json};
 
@@ -73,38 +70,6 @@ fn load(file: &Path) -> Result<Policy, CliError> {
     Ok(policy)
 }
 
-/// Refuses to send tag selectors to a node of release 0.6. It would drop the fields that it does not
-/// know, and store a rule that removes other tags. It does refuse an expression, which reveals it.
-pub(super) async fn require_support(
-    node: &Node,
-    mut policies: impl Iterator<Item = &Policy>,
-) -> Result<(), CliError> {
-    if !policies.any(uses_selectors) {
-        return Ok(());
-    }
-    let mut probe = Policy::default();
-    probe.immutability.push(ImmutabilityRule {
-        repositories: vec!["probe".to_owned()],
-        tags: vec!["/^$/".to_owned()],
-        ..ImmutabilityRule::default()
-    });
-    let request = ListExpiredTagsRequest {
-        repository: "probe".to_owned(),
-        policy: Some(probe),
-        ..ListExpiredTagsRequest::default()
-    };
-    let mut client = PoliciesClient::new(node.channel.clone());
-    match client.list_expired_tags(request).await {
-        Err(status) if status.message().contains("invalid tag pattern") => {
-            Err(CliError::refused(format!(
-                "the node's release does not support these tag selectors; upgrade every node, then \
-                 run `roadstead cluster raise-feature-level {TAG_SELECTORS}`"
-            )))
-        }
-        _ => Ok(()),
-    }
-}
-
 /// What a policy changes. `policy apply` and `apply` both report it.
 pub(super) struct Change {
     pub(super) response: ApplyPolicyResponse,
@@ -122,7 +87,6 @@ pub(super) async fn change(
     projects: BTreeMap<String, Policy>,
     dry_run: bool,
 ) -> Result<Change, CliError> {
-    require_support(node, [&policy].into_iter()).await?;
     let mut client = PoliciesClient::new(node.channel.clone());
     let current = client.get_policy(GetPolicyRequest {}).await;
     let current = current.map_err(|status| node.rejected(&status))?;

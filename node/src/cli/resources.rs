@@ -98,7 +98,6 @@ pub(super) async fn apply(arguments: Apply) -> Result<(), CliError> {
     let node = Node::connect(&arguments.options).await?;
     Box::pin(only_retention::complete(&node, &mut request.documents)).await?;
     let projects = policies::of_projects(&request.documents);
-    Box::pin(policy::require_support(&node, projects.values())).await?;
     let send = async |dry_run| {
         let applied = node
             .resources()

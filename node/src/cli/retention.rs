@@ -141,7 +141,6 @@ async fn requests(
     mut file: Policies,
 ) -> Result<Vec<ListExpiredTagsRequest>, CliError> {
     let projects = file.projects(node).await?;
-    super::policy::require_support(node, file.global.iter().chain(projects.values())).await?;
     let is_outermost =
         |name: &&String| !projects.keys().any(|it| it != *name && is_within(name, it));
     let request = |repository, projects| ListExpiredTagsRequest {

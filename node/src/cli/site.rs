@@ -97,13 +97,9 @@ async fn status(node: &Node) -> Result<SiteStatus, CliError> {
     node.reply(client(node).get_site_status(GetSiteStatusRequest {}).await)
 }
 
-/// Returns whether a node's site is paired. A node of an earlier release is not.
+/// Returns whether a node's site is paired.
 pub(super) async fn is_paired(node: &Node) -> Result<bool, CliError> {
-    match client(node).get_site_status(GetSiteStatusRequest {}).await {
-        Err(status) if status.code() == Code::Unimplemented => Ok(false),
-        Err(status) => Err(node.failed(&status)),
-        Ok(status) => Ok(!status.get_ref().sites.is_empty()),
-    }
+    Ok(!status(node).await?.sites.is_empty())
 }
 
 /// Returns the status once the other site has the accounts up to a time, or has had its chance.

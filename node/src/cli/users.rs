@@ -278,11 +278,8 @@ async fn revoke_workloads(node: &Node, prefix: &str) -> Result<(), CliError> {
         only_this_name: true,
     };
     let mut client = UsersClient::new(node.channel.clone());
-    match client.revoke_user_credentials(request).await {
-        // Release 0.6 knows no such name, and lets no ID token outlast its expiry.
-        Err(status) if status.code() != Code::NotFound => Err(node.failed(&status)),
-        _ => Ok(()),
-    }
+    let revoked = client.revoke_user_credentials(request).await;
+    node.reply(revoked).map(drop)
 }
 
 /// Revokes the credentials of each user separately, so it can be repeated after an interruption.
