@@ -77,7 +77,7 @@ pub(super) enum Proof {
     RobotSecret(String),
     Workload {
         stamp: Option<String>,
-        /// `None` in a registry token that release 0.6 issued.
+        /// `None` if the ID token has no expiry that can be read.
         id_token: Option<IdToken>,
     },
     ExternalToken,

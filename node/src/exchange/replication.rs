@@ -39,7 +39,6 @@ use std::time::Duration;
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::resources::cursors::RULE_PREFIX;
 use roadstead_cluster::{Metadata, events, milliseconds, unix_ms};
-use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{DeleteCursor, OpenCursor};
 use roadstead_proto::rpc::replication::RuleStatus;
@@ -52,7 +51,6 @@ use crate::base::agent::REPLICATION_AGENT;
 use crate::base::error::{RegistryError, with_causes};
 use crate::base::image::TooDeep;
 use crate::base::live_settings::{Live, Source};
-use crate::base::remote_registry::listing::Deletion;
 use crate::base::remote_registry::{self, Client};
 use crate::base::task::SpawnBoxed;
 use crate::config::resources::settings;
@@ -231,26 +229,6 @@ impl Replicator {
 
     pub(crate) fn configs(&self) -> Vec<ReplicationRule> {
         Vec::from_iter(self.rules.get().iter().map(|rule| rule.config.clone()))
-    }
-
-    /// Returns whether a rule has yet to process a deletion.
-    pub(crate) fn is_pending(
-        &self,
-        name: &RepositoryName,
-        deletion: &Deletion,
-    ) -> Result<bool, RegistryError> {
-        for rule in forwarding::senders(&self.configs(), name.as_str()) {
-            let cursor = self
-                .metadata
-                .read_local(|view| events::cursor(view, &cursor_name(&rule.name)));
-            if cursor
-                .map_err(RegistryError::metadata)?
-                .is_some_and(|it| it.position < deletion.sequence)
-            {
-                return Ok(true);
-            }
-        }
-        Ok(false)
     }
 
     /// Describes the other sites that may have copies of a repository, one sentence for each rule.

@@ -10,7 +10,6 @@ pub(super) mod location;
 pub(super) mod manifests;
 pub(super) mod negotiation;
 pub(super) mod ollama;
-mod previous;
 pub(super) mod questions;
 mod ranges;
 pub(super) mod sites;

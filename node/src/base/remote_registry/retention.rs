@@ -9,7 +9,7 @@ use reqwest::Method;
 use roadstead_cluster::retention::Ranking;
 use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::policy::Per;
-use roadstead_proto::selector::{TagSelector, is_expression, matches_any};
+use roadstead_proto::selector::{TagSelector, matches_any};
 use serde::{Deserialize, Serialize};
 
 use super::limits::LIST_BYTES_MAX;
@@ -21,7 +21,7 @@ use super::{Client, Error};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Retention {
-    /// See [`Self::to_json`].
+    /// Release 0.7 sends rules with selectors under the alias, and its inventories store them there.
     #[serde(alias = "selector_rules")]
     pub(crate) rules: Vec<Rule>,
     pub(crate) immutable: Vec<Selection>,
@@ -115,26 +115,6 @@ impl Rule {
 }
 
 impl Retention {
-    /// Release 0.6 would misread rules with selectors, so they have a key that it ignores. Without
-    /// rules, it assumes that every tag stays.
-    pub(crate) fn to_json(&self) -> serde_json::Value {
-        let is_new = |rule: &Rule| {
-            !rule.selection.selector().has_only_globs()
-                || !rule.selection.except.is_empty()
-                || rule.kept.iter().any(|it| is_expression(it))
-                || !rule.keeps_newest()
-        };
-        let mut immutable = self.immutable.iter();
-        let mut document = serde_json::json!(self);
-        if (self.rules.iter().any(is_new) || immutable.any(|it| !it.selector().has_only_globs()))
-            && let Some(keys) = document.as_object_mut()
-            && let Some(rules) = keys.remove("rules")
-        {
-            keys.insert("selector_rules".to_owned(), rules);
-        }
-        document
-    }
-
     /// `aliases` are the other tags that arrive with the image, and their push times.
     pub(crate) fn fate(
         &self,

@@ -18,7 +18,7 @@ pub(crate) const STATE: &str = "roadstead-state";
 pub(crate) const PULLED: &str = "roadstead-pulled";
 
 /// In a `HEAD`, asks whether retention removed the tag while it had this digest. The response has
-/// the same header if it did, or if a deletion of the tag has yet to be replicated.
+/// the same header if it did.
 pub(crate) const EXPIRED: &str = "roadstead-expired";
 
 /// In a `GET` for an attachment, names its subject and asks for its [`super::history::History`]

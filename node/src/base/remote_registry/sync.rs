@@ -94,7 +94,7 @@ impl Client {
                 serde_json::from_slice(&document).map_err(Error::invalid)
             }
             Err(error) if error.is_denied() => Ok(None),
-            // The site has been rolled back, or this is one of its nodes that is not upgraded yet.
+            // The site has been replaced, or a proxy in front of it does not pass on this path.
             Err(error) if error.has_status(&[400, 404]) => {
                 self.memory.has_sync.store(false, Ordering::Relaxed);
                 Ok(None)

@@ -196,7 +196,11 @@ impl fmt::Display for Inventory {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(formatter, "{HEADER}")?;
         for (name, retention) in &self.retention {
-            writeln!(formatter, "{RETENTION}{name} {}", retention.to_json())?;
+            writeln!(
+                formatter,
+                "{RETENTION}{name} {}",
+                serde_json::json!(retention)
+            )?;
         }
         let mut blobs = self.blobs.iter();
         blobs.try_for_each(|(digest, names)| writeln!(formatter, "{digest} {}", names.join(" ")))

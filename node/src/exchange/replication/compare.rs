@@ -178,7 +178,7 @@ impl<'a> Comparison<'a> {
         work.may_be_gone &= match (name, target.deletions.get(name)) {
             (Reference::Tag(_), Some(deletion)) => deletion.by == Deleter::Retention,
             (Reference::Tag(_), None) => !target.is_complete(),
-            (Reference::Digest(_), _) => !target.is_complete() && !self.terms.is_requested,
+            (Reference::Digest(_), _) => false,
         };
         work
     }
@@ -292,7 +292,7 @@ impl<'a> Comparison<'a> {
                 false => Action::Keep(name.clone(), ""),
             });
         }
-        // A site of release 0.6 has no listing, but answers without a rate limit.
+        // A Roadstead site answers without a rate limit, even if it has no listing.
         let is_roadstead = ours.is_copy.and(theirs.is_copy).is_some();
         let is_damaged = theirs.details.is_damaged || ours.details.is_damaged;
         let differs = self.differs(digest, is_in_share || is_roadstead || is_damaged);

@@ -137,24 +137,13 @@ impl<'a> ImageCopy<'a> {
         if is_detached || work.is_new && self.is_withdrawn(digest).await? {
             return Ok(true);
         }
-        Ok(match (&work.name, self.copier.rule) {
-            _ if !work.may_be_gone => false,
-            (Reference::Tag(tag), _) => {
-                self.copier
-                    .target
-                    .has_expired(name, tag, digest, times.push)
-                    .await?
+        match &work.name {
+            Reference::Tag(tag) if work.may_be_gone => {
+                let target = self.copier.target;
+                target.has_expired(name, tag, digest, times.push).await
             }
-            // A site of release 0.6 lists no deletions.
-            (_, Some(rule)) if !self.target_has(digest).await? => {
-                let history = rule
-                    .target()
-                    .history(name, &Attachment::referrer(digest, digest))
-                    .await?;
-                history.is_dropped_by_client && history.dropped_at >= times.push
-            }
-            _ => false,
-        })
+            _ => Ok(false),
+        }
     }
 
     /// Whether both sites of a push rule have blocked an image.

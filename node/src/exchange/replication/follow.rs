@@ -10,12 +10,10 @@ use roadstead_cluster::changes::{self, Names};
 use roadstead_cluster::events;
 use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::rpc::state::{Cursor, Event};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::cursor_name;
-use super::limits::{
-    BATCH_EVENTS, CHANGES_INTERVAL, DELETION_GRACE, EVENT_ATTEMPTS, POLL_INTERVAL, SKIP_INTERVAL,
-};
+use super::limits::{BATCH_EVENTS, CHANGES_INTERVAL, EVENT_ATTEMPTS, POLL_INTERVAL, SKIP_INTERVAL};
 use super::pass::{Pass, Tally};
 use super::rule::Rule;
 use crate::base::error::Source;
@@ -38,13 +36,9 @@ impl Consumer for Rule {
             Kind::ManifestPush => self.config.target_of(&event.repository).is_some(),
             // The feed saves cursors late. If it passed a deletion, a rule that is then changed to
             // select more would still send it.
-            _ => is_deletion(event),
+            kind => matches!(kind, Kind::TagDelete | Kind::ManifestDelete),
         }
     }
-}
-
-fn is_deletion(event: &Event) -> bool {
-    matches!(event.kind(), Kind::TagDelete | Kind::ManifestDelete)
 }
 
 /// Follows the event log, or the changes at a pull rule's source. It retries a batch during an outage,
@@ -190,10 +184,6 @@ impl LeaderWorker for Follower {
         if !names.is_empty() {
             let tally = self.compare(names).await?;
             self.conclude(tally, &cursor, start).await?;
-            let is_unidentified = lock(&rule.route.progress).peer.is_none();
-            if is_unidentified && rule.config.deletes && batch.iter().any(is_deletion) {
-                sleep(DELETION_GRACE).await;
-            }
         }
         let position = batch.last().map_or(start, |event| event.sequence);
         rule.advance(position, String::new()).await?;

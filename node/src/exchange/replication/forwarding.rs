@@ -55,7 +55,7 @@ pub(super) fn passes(
 }
 
 /// Returns the rules that send the deletions of a repository elsewhere.
-pub(super) fn senders<'a>(
+fn senders<'a>(
     rules: &'a [ReplicationRule],
     repository: &'a str,
 ) -> impl Iterator<Item = &'a ReplicationRule> {

@@ -53,10 +53,6 @@ pub(super) const PREFIX_REPEATS_MAX: usize = 2;
 /// How often an idle worker checks for work, and a busy one that it is still on the leader.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long a deletion stays pending after it has reached a site of release 0.6. A rule there may have
-/// read the tag just before, and copies it back unless this site still answers that it is deleting it.
-pub(super) const DELETION_GRACE: Duration = Duration::from_secs(5);
-
 /// How often a rule that does not follow events moves its cursor, so that the log can be trimmed.
 pub(super) const SKIP_INTERVAL: Duration = Duration::from_secs(600);
 

@@ -23,8 +23,8 @@ pub(super) struct Listed {
     too_narrow: HashSet<Digest>,
 }
 
-/// Returns the name by which sites know the author of a listing; empty for a site of release 0.6, and
-/// if the listing does not show what it is.
+/// Returns the name by which sites know the author of a listing, or an empty one if the listing does
+/// not show what it is.
 pub(super) fn peer(listing: &Listing) -> &str {
     match listing.entries.values().next() {
         Some(entry) if entry.is_copy.is_none() => OTHER_PRODUCT,

@@ -7,7 +7,7 @@ use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
 use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::{MediaType, Reference, RepositoryName, Tag, platform};
 
-use super::{previous, sites};
+use super::sites;
 use crate::base::agent::Product;
 use crate::base::error::RegistryError;
 use crate::base::error::limits::TAGS_PER_PUT_MAX;
@@ -158,7 +158,7 @@ pub(crate) async fn get(
     loop {
         let pulled = pull(shared, request, name, reference).await;
         if let Err(PullError::Registry(RegistryError::ManifestUnknown(_))) = pulled {
-            if Box::pin(previous::doubts_absence(shared, request, name, reference)).await? {
+            if Box::pin(sites::doubts_absence(shared, request, name, reference)).await? {
                 return Ok(sites::unconfirmed_absence());
             }
             if let Reference::Digest(digest) = reference
@@ -227,9 +227,6 @@ pub(crate) async fn put(
     let (body, receiving) = read_manifest(payload, content_length(request), budget).await?;
     let _permit = budget.processing(&body).await?;
     drop(receiving);
-    if tags.is_empty() && previous::undoes_deletion(shared, request, name, reference).await? {
-        return Ok(HttpResponse::Created().finish());
-    }
     let pushed = push
         .omitting(&sites::omitted(request))
         .put_manifest(provenance, name, expected, &tags, declared.as_ref(), body)

@@ -10,7 +10,6 @@ use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
 use roadstead_cluster::{image, in_use, usage};
 use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 
-use super::previous;
 use super::sites::time;
 use crate::auth::Principal;
 use crate::base::error::RegistryError;
@@ -123,10 +122,7 @@ pub(in crate::http) async fn answer(
     Ok(match &asked {
         Asked::Expiry(tag, digest) => {
             let push_time = time(request, PUSH_TIME)?.filter(|time| *time > 0);
-            let is_gone =
-                previous::is_passed_on(shared, name, &Reference::Tag((*tag).clone()), digest)
-                    .await?
-                    || registry.has_expired(name, tag, digest, push_time).await?;
+            let is_gone = registry.has_expired(name, tag, digest, push_time).await?;
             in_header(EXPIRED, is_gone.then(|| digest.to_string()))
         }
         Asked::History(attachment) => {
@@ -159,7 +155,7 @@ pub(in crate::http) async fn answer(
             let name = name.clone();
             let read =
                 registry.read_at_length(move |view| arrivals::retention_of(view, name.as_str()));
-            in_body(RETENTION, "true").json(read.await?.to_json())
+            in_body(RETENTION, "true").json(read.await?)
         }
     })
 }

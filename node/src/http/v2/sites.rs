@@ -29,6 +29,23 @@ pub(super) fn checks_absence(request: &HttpRequest) -> bool {
     agent::of(request).is_replication() && !request.headers().contains_key(TAG_TIME)
 }
 
+/// Returns whether a pull rule without a listing is about to delete its copy of something that this
+/// site may have lost.
+pub(super) async fn doubts_absence(
+    shared: &Shared,
+    request: &HttpRequest,
+    name: &RepositoryName,
+    reference: &Reference,
+) -> Result<bool, RegistryError> {
+    if !checks_absence(request) {
+        return Ok(false);
+    }
+    let copied = time(request, PUSH_TIME)?.unwrap_or(0);
+    let listing = super::sync::listing(shared, name, vec![reference.clone()], None).await?;
+    let deletion = listing.deletions.get(reference);
+    Ok(deletion.is_none_or(|deletion| deletion.time < copied))
+}
+
 /// Returns a 404 without an error document. No release of replication deletes a copy in response to
 /// it.
 pub(super) fn unconfirmed_absence() -> HttpResponse {
