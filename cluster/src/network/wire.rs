@@ -30,9 +30,9 @@ fn log_id(message: Option<raft::LogId>) -> Option<LogId> {
 
 /// Returns a request's commit position, unless it is from a later term than the request.
 ///
-/// A leader on release 0.2.0 or older can send such a position if it is elected again while a
-/// stream of its old term is open. A follower would then commit old entries that the new term has
-/// replaced. A leader commits only entries of its own term, so the term identifies the position.
+/// Raft produces such a request if the leader is elected again while a stream of its old term is
+/// open. A follower would then commit old entries that the new term has replaced. A leader commits
+/// only entries of its own term, so the term identifies the position.
 fn committed_in_term(vote: &Vote, committed: Option<LogId>) -> Option<LogId> {
     committed.filter(|committed| committed.leader_id.term <= vote.leader_id.term)
 }
@@ -50,16 +50,15 @@ pub(super) fn append(request: &AppendEntriesRequest<TypeConfig>) -> peer::Append
 pub(super) fn append_of(
     message: peer::AppendRequest,
 ) -> io::Result<AppendEntriesRequest<TypeConfig>> {
-    let vote = some_vote(message.vote)?;
     Ok(AppendEntriesRequest {
-        vote,
+        vote: some_vote(message.vote)?,
         prev_log_id: log_id(message.previous),
         entries: message
             .entries
             .into_iter()
             .map(known_entry)
             .collect::<io::Result<_>>()?,
-        leader_commit: committed_in_term(&vote, log_id(message.committed)),
+        leader_commit: log_id(message.committed),
     })
 }
 
