@@ -207,6 +207,8 @@ struct Shared {
     is_draining: AtomicBool,
     // Whether the cluster is known to be at `feature_level_max`.
     has_highest_level: AtomicBool,
+    // Whether this process has raised the cluster to the floor.
+    has_raised_to_floor: AtomicBool,
     // Held from counting the reachable voters until the membership change completes.
     changing: tokio::sync::Mutex<()>,
     // Held while a member is replaced automatically.
@@ -350,6 +352,7 @@ impl Metadata {
             release: Mutex::default(),
             is_draining: AtomicBool::new(false),
             has_highest_level: AtomicBool::new(false),
+            has_raised_to_floor: AtomicBool::new(false),
             changing: tokio::sync::Mutex::default(),
             replacing: tokio::sync::Mutex::default(),
             stepping: tokio::sync::Mutex::default(),

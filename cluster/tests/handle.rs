@@ -10,15 +10,14 @@ use std::time::{Duration, Instant};
 
 use roadstead_cluster::conditions::Board;
 use roadstead_cluster::{CommandError, Error, Metadata, OpenError, Options, read};
-use roadstead_proto::rpc::metadata::change_account::{Change, SignIn};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{
-    BeginUpload, ChangeAccount, CommitUpload, DeleteTag, Done, FoundCluster, PutManifest,
-    RaiseFeatureLevel, StartNode, Started,
+    BeginUpload, CommitUpload, DeleteTag, Done, FoundCluster, PutManifest, RaiseFeatureLevel,
+    StartNode, Started,
 };
-use roadstead_proto::rpc::state::{Credential, Owner, Standing};
+use roadstead_proto::rpc::state::Owner;
 
 const DIGEST: &str = "sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 
@@ -445,37 +444,23 @@ async fn a_data_directory_cannot_be_opened_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_command_stays_out_of_the_log_until_its_level_is_raised() {
+async fn a_feature_is_refused_until_its_level_is_raised() {
     let directory = tempfile::tempdir().unwrap();
     let options = Options {
-        feature_level_max: 7,
+        feature_level_max: 8,
         ..options(directory.path())
     };
     let metadata = start_with(&options).await;
     let raise = |level| Action::RaiseFeatureLevel(RaiseFeatureLevel { level });
-    propose(&metadata, raise(6)).await;
-    let sign_in = Action::ChangeAccount(ChangeAccount {
-        user: "a".to_owned(),
-        change: Some(Change::SignIn(SignIn {
-            session: Some(Credential::default()),
-            standing: Some(Standing::default()),
-            ..SignIn::default()
-        })),
-    });
-
-    let before = metadata.hash_state().unwrap();
-    let error = metadata.propose(sign_in.clone()).await.unwrap_err();
+    propose(&metadata, raise(7)).await;
+    let error = metadata.require_feature_level(8).await.unwrap_err();
     assert!(
-        error.to_string().contains("raise-feature-level 7"),
+        error.to_string().contains("raise-feature-level 8"),
         "{error}"
     );
-    assert_eq!(metadata.hash_state().unwrap(), before);
 
-    propose(&metadata, raise(7)).await;
-    assert!(matches!(
-        propose(&metadata, sign_in).await,
-        Outcome::Done(_)
-    ));
+    propose(&metadata, raise(8)).await;
+    metadata.require_feature_level(8).await.unwrap();
     metadata.close().await.unwrap();
 }
 

@@ -81,12 +81,6 @@ impl TagSelector<'_> {
         *self == Self::default()
     }
 
-    /// Returns whether it has nothing but globs.
-    pub fn has_only_globs(&self) -> bool {
-        let mut patterns = self.tags.iter().chain(self.except);
-        self.versions.is_empty() && !patterns.any(|it| is_expression(it))
-    }
-
     /// Returns whether a pattern of `tags` has the capture `group`.
     pub fn has_groups(&self) -> bool {
         let mut expressions = self.tags.iter().filter(|it| is_expression(it));

@@ -145,7 +145,7 @@ def check_answers(world: World, site: Site, repository: str, workers: tuple[Work
             require(counted(answer["coverage"]) == covered, f"{name}: {text} must cover {covered}: {answer}")
     counts = {vulnerability(it): (len(found), len(found) * is_fixable(it)) for it, found in affected.items() if found}
     shown = {it["id"]: (it["images"], it["images_fixable"]) for it in summary["findings"]}
-    # Below feature level 7, an image that passed before does not get this finding.
+    # The ledger does not record which images are past their end of life.
     expired, _ = shown.pop("END-OF-LIFE", (0, 0))
     is_right = expired <= covered["unsupported"] and shown == counts and counted(summary["coverage"]) == covered
     require(is_right, f"{name} must show {counts}, {covered}: {summary}")

@@ -69,7 +69,7 @@ class World:
         self.cluster, self.single = self.sites = [Site(self, "A", 3), Site(self, "B", 1)]
         if "upgrade" in features:
             for site in self.sites:
-                site.environment["ROADSTEAD_FEATURE_LEVEL"] = "6"
+                site.environment["ROADSTEAD_FEATURE_LEVEL"] = "7"
         # The names of the rules and the upstream that are resources instead of file settings.
         self.applied = set()
         if "settings" in features:

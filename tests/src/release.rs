@@ -72,10 +72,10 @@ pub const RELEASES: [Release; 6] = [
 ];
 
 /// The feature level to which this build raises older data.
-pub const FLOOR: u64 = 6;
+pub const FLOOR: u64 = 7;
 
 /// The highest feature level that this build supports.
-pub const CURRENT_LEVEL: u64 = 7;
+pub const CURRENT_LEVEL: u64 = 8;
 
 impl Release {
     /// Returns the path of its fixture.

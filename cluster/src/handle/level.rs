@@ -86,6 +86,11 @@ impl Metadata {
         Ok(())
     }
 
+    /// Returns whether [`Self::reach_floor`] has raised the level in this process run.
+    pub fn has_raised_to_floor(&self) -> bool {
+        self.shared.has_raised_to_floor.load(Ordering::Acquire)
+    }
+
     /// Makes one attempt. Returns what prevents the raise.
     async fn raise_to_floor(&self) -> Result<Option<String>, Error> {
         let query = |view: &dyn View| Ok((read::feature_level(view)?, read::members(view)?));
@@ -98,6 +103,7 @@ impl Metadata {
             // A refusal means that a member has changed, which the next attempt sees.
             let response = self.propose(Action::RaiseFeatureLevel(raise)).await?;
             if outcome::expect::<()>(response).is_ok() {
+                (self.shared.has_raised_to_floor).store(true, Ordering::Release);
                 tracing::info!(from = current, level = level::FLOOR, "feature level raised");
             }
         }
@@ -117,7 +123,7 @@ fn obstacle(current: u64, members: &[(u64, Member)]) -> Option<String> {
     (!names.is_empty()).then(|| format!(
             "this release serves only from feature level {floor}, but the cluster is at level \
              {current}, and cannot be raised because of {}. Restart each such member with this \
-             release or 0.6.0, and without `cluster.featurelevel`. If one is lost, run the previous \
+             release or 0.7.0, and without `cluster.featurelevel`. If one is lost, run the previous \
              binary on this node again and remove that member with `roadstead cluster remove`; see \
              docs/guides/upgrades.md",
 names.join(", ")

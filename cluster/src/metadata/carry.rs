@@ -102,7 +102,6 @@ pub struct Amendment<'a> {
     original: &'a dyn View,
     state: Transaction<'a, dyn View + 'a>,
     moment: Moment,
-    level: u64,
     carried: Vec<String>,
 }
 
@@ -142,7 +141,6 @@ impl<'a> Amendment<'a> {
         }
         Ok(Self {
             original: view,
-            level: read::feature_level(&state)?,
             state,
             moment,
             carried: Vec::new(),

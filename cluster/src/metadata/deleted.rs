@@ -8,8 +8,8 @@ mod earlier;
 use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::rpc::state::{Counter, Deleted, DeletedSlot, Forwarded, Manifest, Tag};
 
+pub use self::earlier::IMPORT_ORIGIN;
 pub(super) use self::earlier::raised;
-pub use self::earlier::{IMPORT_ORIGIN, with_rows};
 use super::keys::{self as all, deleted as keys};
 use super::limits::{CLOCK_AHEAD_MAX_MS, DELETED_PER_EXPIRY, DELETED_PER_PROJECT};
 use super::moment::Moment;

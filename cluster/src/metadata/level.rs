@@ -4,12 +4,12 @@
 //! commands to levels, and `Table::feature_level` tables. This module imports nothing.
 
 /// The highest feature level that this release supports.
-pub const FEATURE_LEVEL: u64 = 7;
+pub const FEATURE_LEVEL: u64 = 8;
 
 /// The lowest feature level at which a node serves: the highest of the previous release.
 ///
 /// Only `apply` knows the levels up to this one, because it replays the logs of every release.
-pub const FLOOR: u64 = 6;
+pub const FLOOR: u64 = 7;
 
 /// Returns whether every release that can run at a level records its starts in the data directory.
 pub(crate) fn records_every_boot(level: u64) -> bool {
@@ -75,23 +75,13 @@ pub(super) const STEP_BYTES: u64 = 5;
 /// The proposer chooses the size of every step of a long operation.
 pub(super) const CHOSEN_STEPS: u64 = 6;
 
-/// Deletions have rows, manifests the time of their last push, and damage and pulls are counted.
-pub const DELETED_ROWS: u64 = 7;
 /// The pushes that ID tokens have begun are recorded, and a workload can be revoked.
-pub const BEGUN_PUSHES: u64 = 7;
+pub(super) const BEGUN_PUSHES: u64 = 7;
+/// Deletions have rows, manifests the time of their last push, and damage and pulls are counted.
+pub(super) const DELETED_ROWS: u64 = 7;
 /// A verdict has a grace period for the end of life of its operating system.
-pub const END_OF_LIFE_GRACE: u64 = 7;
+pub(super) const END_OF_LIFE_GRACE: u64 = 7;
 /// An account stores what its OpenID Connect provider last said, and an encrypted refresh token.
-pub const PROVIDER_CHECKS: u64 = 7;
-/// The path of every webhook's URL can be encrypted, not only that of a chat.
-pub const SECRET_PATHS: u64 = 7;
+pub(super) const PROVIDER_CHECKS: u64 = 7;
 /// Two sites form a pair, revocations are recorded, and exports carry them.
-pub const SITE_PAIRS: u64 = 7;
-/// The copy of an index records the platforms that it omits.
-pub const SPARSE_INDEXES: u64 = 7;
-/// Rules select tags by expression and version, and retention ranks them by version and in groups.
-pub const TAG_SELECTORS: u64 = 7;
-/// Traffic and sizes are recorded by day, and pulls by image.
-pub const TRAFFIC: u64 = 7;
-/// A cached manifest records why its upstream refuses it.
-pub const UPSTREAM_REFUSALS: u64 = 7;
+pub(super) const SITE_PAIRS: u64 = 7;

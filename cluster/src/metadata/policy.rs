@@ -3,9 +3,8 @@
 use prost::Message;
 use roadstead_proto::rpc::metadata::Response;
 use roadstead_proto::rpc::metadata::refusal::Reason;
-use roadstead_proto::rpc::policy::{Per, Policy, RetentionRule, StoredPolicy};
+use roadstead_proto::rpc::policy::{Policy, StoredPolicy};
 use roadstead_proto::rpc::state::Counter;
-use roadstead_proto::selector::is_expression;
 
 pub use super::immutability::{Immutability, check_signature_tag, immutability, is_immutable};
 use super::keys::policy as keys;
@@ -28,20 +27,6 @@ pub fn has_gate_rules(policy: &Policy) -> bool {
         || !policy.vulnerabilities.is_empty()
         || !policy.blocklist.is_empty()
         || !policy.minimum_age.is_empty()
-}
-
-/// Returns whether a document needs [`level::TAG_SELECTORS`].
-pub fn uses_selectors(policy: &Policy) -> bool {
-    let is_new = |rule: &RetentionRule| {
-        !rule.selector().has_only_globs()
-            || !rule.except.is_empty()
-            || rule.keep_tags.iter().any(|it| is_expression(it))
-            || rule.orders_by_version
-            || rule.per() != Per::Repository
-    };
-    let mut immutability = policy.immutability.iter();
-    immutability.any(|rule| !rule.selector().has_only_globs())
-        || policy.retention.iter().any(is_new)
 }
 
 /// Returns the revision of the document, or 0 if none was ever applied.

@@ -126,9 +126,6 @@ fn a_check_needs_level_7_and_loses_against_later_changes() {
         })
     };
     let mut machine = Machine::after("start 1 instance1 7\nstart 2 instance2 7\nlevel 6");
-    for step in [at_provider(1), check(1, 2, "")] {
-        assert_eq!(change(&mut machine, "a", step), "refused FEATURE_LEVEL");
-    }
     let grace_start = keys::accounts::grace_start();
     assert!(!machine.state.has(&grace_start).unwrap());
     machine.given("level 7");

@@ -16,10 +16,7 @@ fn at_level(level: u64) -> Machine {
 }
 
 fn row(machine: &Machine, name: &str) -> Option<Deleted> {
-    deleted::with_rows(&machine.state, Some("r"), |view| {
-        deleted::of(view, "r", name)
-    })
-    .expect("the state is readable")
+    deleted::of(&machine.state, "r", name).expect("the state is readable")
 }
 
 fn execute(
@@ -42,14 +39,10 @@ fn each_removed_tag_and_manifest_gets_a_row_also_from_before_the_level_was_raise
         let mut machine = at_level(level);
         machine.given("put a in r tags one two\nput b in r tags three\nput c in r tags four");
         machine.given("delete a in r\nuntag three in r");
-        for raises in [false, true] {
-            if raises {
-                machine.given("level 7");
-            }
-            let digests = ["one", "two", "three", "four", "a", "b"]
-                .map(|it| row(&machine, it).unwrap_or_default().digest);
-            assert_eq!(digests, ["a", "a", "b", "", "a", ""], "level {level}");
-        }
+        machine.given("level 7");
+        let digests = ["one", "two", "three", "four", "a", "b"]
+            .map(|it| row(&machine, it).unwrap_or_default().digest);
+        assert_eq!(digests, ["a", "a", "b", "", "a", ""], "level {level}");
         machine.given("delete-repository r");
         assert!(
             ["four", "b", "c"]

@@ -8,10 +8,10 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
+use roadstead_cluster::metadata::accounts;
 use roadstead_cluster::metadata::limits::{
     ACCOUNT_TOKENS_MAX, ACCOUNTS_MAX, ROBOT_ACTIONS_MAX, ROBOT_FIELD_BYTES_MAX,
 };
-use roadstead_cluster::metadata::{accounts, level};
 use roadstead_cluster::{Error, Metadata, milliseconds, read, unix_ms};
 use roadstead_proto::rpc::metadata::ChangeAccount;
 use roadstead_proto::rpc::metadata::change_account::{Change, CreateToken, SignIn};
@@ -168,8 +168,6 @@ pub(crate) enum AccountError {
     #[error("the token or session no longer exists")]
     Unknown,
     #[error(transparent)]
-    FeatureLevel(Error),
-    #[error(transparent)]
     Registry(#[from] RegistryError),
 }
 
@@ -186,8 +184,6 @@ pub(crate) struct Accounts {
     pub(super) metadata: Metadata,
     pub(super) keyring: Keyring,
     pub(super) roster: Arc<Roster>,
-    /// When this node was upgraded. It counts only at a feature level that cannot store that time.
-    upgraded_at_unix_ms: u64,
     local_after: Duration,
     uses: Recorder,
 }
@@ -208,13 +204,11 @@ impl Accounts {
         metadata: Metadata,
         keyring: Keyring,
         roster: Roster,
-        upgraded_at_unix_ms: u64,
         local_after: Duration,
     ) -> Self {
         Self {
             keyring,
             roster: Arc::new(roster),
-            upgraded_at_unix_ms,
             uses: Recorder::new(metadata.clone()),
             users,
             metadata,
@@ -260,7 +254,7 @@ impl Accounts {
 
     /// Returns why the credentials of an account are paused.
     pub(crate) fn pause(&self, account: &Account) -> Result<Option<Pause>, Error> {
-        (self.metadata).read_local(|view| standing::pause(view, account, self.upgraded_at_unix_ms))
+        (self.metadata).read_local(|view| standing::pause(view, account))
     }
 
     /// `None` if the secret is wrong, expired or revoked, or if its user no longer exists. A paused
@@ -306,7 +300,7 @@ impl Accounts {
             let Some(credential) = credential.cloned() else {
                 return Ok(None);
             };
-            let pause = standing::pause(view, &account, self.upgraded_at_unix_ms)?;
+            let pause = standing::pause(view, &account)?;
             Ok(Some((credential, account, pause)))
         });
         let found = Box::pin(found).await.map_err(RegistryError::metadata)?;
@@ -387,12 +381,12 @@ impl Accounts {
     ) -> Result<String, AccountError> {
         let has_admission = matches!(login, Login::Oidc(_));
         let sealed_token = match &login {
-            Login::Oidc(proven) if self.has_provider_checks().await? => {
+            Login::Oidc(proven) => {
                 let token = proven.refresh_token.as_ref();
                 let sealed = token.map(|token| self.seal(&proven.subject, token));
                 Some(sealed.unwrap_or_default())
             }
-            _ => None,
+            Login::Password(_) => None,
         };
         let (subject, stamp) = match login {
             Login::Password(stamp) => (
@@ -530,26 +524,14 @@ impl Accounts {
             .await
     }
 
-    /// Whether the cluster can store a user's standing, even if this node lags.
-    async fn has_provider_checks(&self) -> Result<bool, RegistryError> {
-        let found = (self.metadata).read(|view| read::feature_level(view));
-        let found = Box::pin(found).await.map_err(RegistryError::metadata)?;
-        Ok(found >= level::PROVIDER_CHECKS)
-    }
-
     pub(super) async fn change(&self, user: &str, change: Change) -> Result<(), AccountError> {
         let is_sign_in = matches!(change, Change::SignIn(_));
         let action = Action::ChangeAccount(ChangeAccount {
             user: user.to_owned(),
             change: Some(change),
         });
-        let response =
-            Box::pin(self.metadata.propose(action))
-                .await
-                .map_err(|error| match error {
-                    Error::FeatureLevel { .. } => AccountError::FeatureLevel(error),
-                    _ => RegistryError::metadata(error).into(),
-                })?;
+        let response = Box::pin(self.metadata.propose(action)).await;
+        let response = response.map_err(RegistryError::metadata)?;
         outcome(response)
             .map(drop)
             .map_err(|refusal| match refusal.reason() {

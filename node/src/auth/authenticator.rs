@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roadstead_cluster::Metadata;
-use roadstead_cluster::metadata::level;
 
 use super::accounts::{Accounts, Agent, Holder, Kind};
 use super::finishing::IdToken;
@@ -17,7 +16,7 @@ use super::roster::Roster;
 use super::token::{Claims, UNTRUSTED};
 use super::{
     AuthError, Backend, ClientAddress, Credentials, Intent, Principal, User, provider_checks,
-    replicated, standing, upkeep,
+    replicated, upkeep,
 };
 use crate::base::net::tls::PeerIdentity;
 use crate::base::secrets::Keyring;
@@ -100,19 +99,12 @@ impl Authenticator {
         if let Backend::Rules { users, .. } = &backend {
             (users.replicated).get_or_init(|| Passwords::replicated(metadata.clone()));
         }
-        let has_provider = backend.users().is_some_and(|users| users.oidc.is_some());
-        let has_level = metadata.feature_level().unwrap_or_default() >= level::PROVIDER_CHECKS;
-        let upgraded_at = match has_provider && !has_level {
-            true => standing::record_upgrade(datadir, metadata.boot())?,
-            false => 0,
-        };
         let accounts = match backend.users() {
             Some(users) => Some(Accounts::new(
                 Arc::clone(users),
                 metadata.clone(),
                 keyring.clone(),
                 Roster::open(datadir, config.archive.is_only_copy)?,
-                upgraded_at,
                 local_after,
             )),
             None => None,

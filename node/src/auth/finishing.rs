@@ -9,7 +9,7 @@ use jsonwebtoken::dangerous::insecure_decode_claims;
 use jsonwebtoken::get_current_timestamp;
 use roadstead_cluster::Metadata;
 use roadstead_cluster::metadata::limits::FINISHING_MS;
-use roadstead_cluster::metadata::{Fault, View, level, pushes};
+use roadstead_cluster::metadata::{Fault, View, pushes};
 use roadstead_proto::Algorithm;
 use roadstead_proto::rpc::metadata::RecordPush;
 use roadstead_proto::rpc::metadata::command::Action;
@@ -26,9 +26,6 @@ pub(super) const FINISHING_SECONDS: u64 = FINISHING_MS / 1_000;
 
 const EXPIRED: AuthError = AuthError::InvalidToken("expired");
 const REVOKED: AuthError = AuthError::InvalidToken("expired, and its user was revoked");
-const NEEDS_LEVEL: AuthError = AuthError::InvalidToken(
-    "expired; an expired ID token can finish a push only from feature level 7",
-);
 
 /// Identifies an ID token, also in the registry tokens that it obtains. Times are in Unix seconds.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -103,8 +100,7 @@ impl Principal {
         };
         let push = token.push_to(repository);
         let began_at = metadata.read_local(|view| pushes::began_at(view, &push));
-        let level = metadata.feature_level().map_err(RegistryError::metadata)?;
-        if began_at.map_err(RegistryError::metadata)?.is_none() && level >= level::BEGUN_PUSHES {
+        if began_at.map_err(RegistryError::metadata)?.is_none() {
             Box::pin(metadata.execute::<()>(Action::RecordPush(push))).await?;
         }
         Ok(())
@@ -139,8 +135,7 @@ impl Principal {
         };
         let (mut begun, revoked_at) = metadata.read(find).await?;
         if begun.is_empty() {
-            let has_level = metadata.feature_level()? >= level::BEGUN_PUSHES;
-            return Err(if has_level { EXPIRED } else { NEEDS_LEVEL });
+            return Err(EXPIRED);
         }
         begun.retain(|(began_at, _)| token.survives(*began_at, revoked_at));
         if begun.is_empty() {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
-use roadstead_cluster::metadata::{accounts, level};
+use roadstead_cluster::metadata::accounts;
 use roadstead_cluster::{RequestContext, milliseconds, read, unix_ms};
 use roadstead_crash::bound;
 use roadstead_proto::rpc::metadata::change_account::{Change, RecordCheck};
@@ -32,9 +32,8 @@ impl Accounts {
     /// of the real registry at the provider.
     pub(crate) fn can_keep_refresh_tokens(&self) -> bool {
         let settings = self.metadata.read_rows(|view| read::settings(view));
-        let settings = settings.ok().flatten().unwrap_or_default();
-        settings.feature_level >= level::PROVIDER_CHECKS
-            && !ownership::is_rehearsal(settings.incarnation)
+        let settings = settings.ok().flatten();
+        settings.is_some_and(|settings| !ownership::is_rehearsal(settings.incarnation))
             && !self.keyring.get().is_empty()
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use roadstead_cluster::RequestContext;
-use roadstead_cluster::metadata::{accounts, level};
+use roadstead_cluster::metadata::accounts;
 use roadstead_proto::rpc::metadata::change_account::Change;
 use roadstead_proto::rpc::resources::Kind;
 use roadstead_proto::rpc::state::{Account, Admission, Caller};
@@ -92,13 +92,12 @@ async fn apply(accounts: &Accounts, name: &str, change: Change) -> Result<(), Ac
     }
 }
 
-/// Whether a name has left the file without a record, because release 0.6 or a node without a data
-/// directory keeps none. Any other node that lacks a name may only have an old file.
+/// Whether a name has left the file without a record, because data from before release 0.7 and a
+/// node without a data directory have none. Any other node that lacks a name may only have an old file.
 fn is_orphaned(accounts: &Accounts, name: &str) -> bool {
     let (metadata, file) = (&accounts.metadata, accounts.users.file.as_ref());
-    let is_upgrade = (metadata.feature_level()).is_ok_and(|it| it < level::PROVIDER_CHECKS);
     accounts.roster.is_new
-        && (is_upgrade || accounts.roster.is_temporary)
+        && (metadata.has_raised_to_floor() || accounts.roster.is_temporary)
         && Namespace::split(name).is_none()
         && file.is_some_and(|it| it.user(name).is_none())
         && metadata

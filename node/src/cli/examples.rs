@@ -46,7 +46,7 @@ cluster promote 4
 cluster transfer node2.example.com:7400
 cluster drain 2
 cluster snapshot
-cluster raise-feature-level 7
+cluster raise-feature-level 8
 cluster log-level info,roadstead_cluster=debug
 cluster backup metadata.backup
 cluster hash

@@ -19,7 +19,7 @@ use bytes::Bytes;
 use roadstead_proto::{Digest, Manifest, Reference, RepositoryName};
 use tokio::sync::Semaphore;
 
-pub(crate) use self::end_of_life::EndOfLife;
+pub(crate) use self::end_of_life::end_of_life_start;
 pub(crate) use self::formats::SUSE_ADVISORY;
 use self::formats::parse;
 pub(crate) use self::limits::REPORT_BYTES_MAX;

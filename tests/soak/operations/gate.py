@@ -111,9 +111,7 @@ def block_behind_edge(world, rng):
     edge.client.pull(cached, "edge")
     set_rules(world, site, blocklist=[{"digest": image.digest, "repositories": ["gated/**"]}])
     reference = rng.choice(references)
-    # Below feature level 7, each node must receive the refusal itself.
-    for _ in edge.nodes:
-        until(f"{edge.name} refuses a blocked image", lambda: edge.client.manifest(cached, reference).status == 403)
+    until(f"{edge.name} refuses a blocked image", lambda: edge.client.manifest(cached, reference).status == 403)
     with site.front.down():
         for it in references:
             require(edge.client.manifest(cached, it).status == 403, f"{edge.name} serves a blocked image in an outage")

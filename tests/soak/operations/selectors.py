@@ -14,8 +14,6 @@ SELECTORS = ({}, {"tags": [r"/^v\d+\.\d+$/"]}, {"except": [r"/^v\d\..*$/", "main
 @operation("policies", weight=2)
 def retain_by_version(world: World, rng: random.Random) -> str | None:
     site = rng.choice(world.sites)
-    if site.status()["feature_level"] < 7:
-        return SKIPPED
     registry, repository = rng.choice(world.targets)
     if repository not in world.repositories(site):
         return SKIPPED

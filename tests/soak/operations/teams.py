@@ -15,8 +15,6 @@ from team import ALLOWED, FORBIDDEN, UNKNOWN, Team, basic
 from world import CREATOR, DEVELOPER
 
 DAY = 86400
-# Below this level, a node of 0.6 may handle the reset.
-RESET_LEVEL = 7
 
 
 def team_operation(case):
@@ -167,9 +165,8 @@ def reset_password(team):
     yield
     team.apply_as_administrator(team.user)
     team.expect("a token whose user was applied again", token, "/v2/", ALLOWED)
-    if team.site.status()["feature_level"] >= RESET_LEVEL:
-        team.apply_as_administrator({"kind": "User", "name": CREATOR, "password": f"the password of {team.name}"})
-        team.expect("a token from before a reset", token, "/v2/", UNKNOWN)
+    team.apply_as_administrator({"kind": "User", "name": CREATOR, "password": f"the password of {team.name}"})
+    team.expect("a token from before a reset", token, "/v2/", UNKNOWN)
 
 
 def check_usage(team: Team, used: int, pending: int) -> None:

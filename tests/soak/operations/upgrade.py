@@ -1,4 +1,4 @@
-"""Raising the feature level. Seeds with this feature start at level 6."""
+"""Raising the feature level. Seeds with this feature start at level 7."""
 
 from operations import SKIPPED, operation
 

@@ -15,7 +15,7 @@ REPOSITORY = "local/app"
 def count_pulls(world: World, rng: random.Random) -> str | None:
     """Pulls a new index with its platforms through each node."""
     site, index, tag = rng.choice(world.sites), world.ledger.images.index(rng), new_version(world)
-    if site.status()["feature_level"] < 7 or not writes.push(world, site, REPOSITORY, index, tag):
+    if not writes.push(world, site, REPOSITORY, index, tag):
         return SKIPPED
 
     def recorded() -> tuple[int, int]:

@@ -73,8 +73,7 @@ def skip_rejected_event(world: World, rng: random.Random) -> str | None:
             require(not any(good in it for it in accepted), f"{site.name} sent {good} before {bad} was skipped")
             site.admin("webhook", "skip", NAME)
             until(f"the {chosen} webhook of {site.name} receives {good}", lambda: any(good in it for it in accepted))
-        if chosen in ("slack", "teams") or site.status()["feature_level"] >= 7:
-            require(PATH_SECRET not in str(site.json("get", "webhooks")), f"{site.name} shows the path of a webhook")
+        require(PATH_SECRET not in str(site.json("get", "webhooks")), f"{site.name} shows the path of a webhook")
         require(PATH_SECRET not in str(site.json("audit", "list")), f"the audit log of {site.name} has the path of a webhook")
         site.admin("webhook", "delete", NAME)
     return None

@@ -59,7 +59,7 @@ fn data_of_the_first_release_is_archived_after_its_raise() {
     restore(&registry, &["--take-over"]).expect_exit(0);
     registry.run();
     release::RELEASES[0].check(&registry);
-    assert_eq!(release::levels(&registry)[0], 6);
+    assert_eq!(release::levels(&registry)[0], release::FLOOR);
 }
 
 #[test]

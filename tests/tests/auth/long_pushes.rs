@@ -13,7 +13,6 @@ use tempfile::TempDir;
 
 use super::fixture::{basic, client};
 use super::token_server::Signer;
-use crate::policies::ranking::at_level_6;
 
 /// The issuer of ID tokens, and the clock of its registries.
 struct World {
@@ -188,16 +187,4 @@ fn any_node_lets_the_push_finish() {
             .repository("team/app")
             .push_image("v1", 1);
     }
-}
-
-#[test]
-fn below_feature_level_7_the_refusal_names_the_level() {
-    let world = World::new();
-    let mut group = Group::prepare_each(1, |_, setup| world.configure(setup));
-    let (registry, token) = (at_level_6(&mut group), world.token("main", 1));
-    log_in(&registry, &token)
-        .repository("team/app")
-        .push_image("v1", 1);
-    world.advance(10);
-    expect_refusal(&registry, &token, "feature level 7");
 }

@@ -258,12 +258,9 @@ fn sign_in_works_without_offline_access_and_lasts_seven_days() {
 }
 
 #[test]
-fn seven_days_count_from_an_upgrade_or_a_failover_but_not_from_a_restart() {
+fn seven_days_count_from_a_sign_in_or_a_failover_but_not_from_a_restart() {
     let world = World::new();
-    let mut group = Group::prepare_each(1, |_, setup| world.with_key(setup));
-    let mut registry = group.nodes.remove(0);
-    registry.variable("REGISTRY_CLUSTER_FEATURELEVEL", "6");
-    registry.run();
+    let mut registry = Registry::start(world.without_key(Setup::default()));
     let mut visitor = Visitor::of(&registry);
     let scope = world.provider.sign_in(&mut visitor, "ada");
     assert_eq!(scope, "openid profile email");
@@ -275,16 +272,6 @@ fn seven_days_count_from_an_upgrade_or_a_failover_but_not_from_a_restart() {
         world.advance(10);
         wait_for_pause(registry, &token, UNCONFIRMED);
     };
-    lasts_seven_days(&mut registry);
-
-    // The previous release does not write this file.
-    fs::remove_file(registry.directory().join("metadata/upgraded-at")).unwrap();
-    registry.restart();
-    lasts_seven_days(&mut registry);
-
-    registry.variable("REGISTRY_CLUSTER_FEATURELEVEL", "7");
-    registry.restart();
-    admin(&registry, "cluster raise-feature-level 7").expect_exit(0);
     lasts_seven_days(&mut registry);
 
     let other = Registry::start(world.without_key(Setup::default()));

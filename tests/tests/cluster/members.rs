@@ -204,7 +204,7 @@ fn log_level_and_feature_level_are_set_or_refused_with_the_reason() {
     run_cli(node, &["cluster", "log-level", "debug"]).expect_exit(0);
     run_cli(node, &["cluster", "log-level", "=="]).expect_failure(2, &["invalid log filter"]);
     run_cli(node, &["cluster", "log-level", " ,"]).expect_failure(2, &["is empty"]);
-    run_cli(node, &["cluster", "raise-feature-level", "7"]).expect_exit(0);
+    run_cli(node, &["cluster", "raise-feature-level", "8"]).expect_exit(0);
     let refused = run_cli(node, &["cluster", "raise-feature-level", "9"]);
     refused.expect_failure(7, &["not every member", &group.name(0), &group.name(1)]);
     let lower = run_cli(node, &["cluster", "raise-feature-level", "0"]);

@@ -32,7 +32,7 @@ fn a_single_node_reports_usage_and_latencies() {
         ("raft_has_leader", 1),
         ("raft_voters", 1),
         ("raft_apply_lag_entries", 0),
-        ("feature_level", 7),
+        ("feature_level", 8),
     ] {
         wait_for(node, name, |value| value == expected);
     }

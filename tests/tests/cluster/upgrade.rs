@@ -72,7 +72,7 @@ fn rolling_restart_behind_a_load_balancer_fails_no_request() {
 fn nodes_can_upgrade_and_downgrade_until_the_level_is_raised() {
     let mut group = Group::prepare(3);
     for node in &mut group.nodes {
-        node.variable(LEVEL, "6");
+        node.variable(LEVEL, "7");
         node.spawn();
     }
     group.wait_until_ready();
@@ -83,38 +83,38 @@ fn nodes_can_upgrade_and_downgrade_until_the_level_is_raised() {
     };
     // Upgrade the nodes one at a time to a feature level that is not yet in use.
     for node in 0..3 {
-        group.nodes[node].variable(LEVEL, "7");
+        group.nodes[node].variable(LEVEL, "8");
         group.nodes[node].restart();
         push(&group, &format!("up{node}"));
         if node < 2 {
-            let early = run_cli(&group.nodes[node], &["cluster", "raise-feature-level", "7"]);
+            let early = run_cli(&group.nodes[node], &["cluster", "raise-feature-level", "8"]);
             early.expect_failure(7, &["not every member", "upgrade"]);
         }
     }
     // Downgrade one node, then upgrade it again.
-    for level in ["6", "7"] {
+    for level in ["7", "8"] {
         group.nodes[1].variable(LEVEL, level);
         group.nodes[1].restart();
         push(&group, &format!("down{level}"));
     }
-    run_cli(&group.nodes[0], &["cluster", "raise-feature-level", "7"]).expect_exit(0);
+    run_cli(&group.nodes[0], &["cluster", "raise-feature-level", "8"]).expect_exit(0);
     let status = run_cli_json(&group.nodes[2], &["cluster", "status"]);
-    assert_eq!(status["feature_level"], 7);
+    assert_eq!(status["feature_level"], 8);
     // Once the level is raised, a downgrade is impossible.
-    group.nodes[1].variable(LEVEL, "6");
+    group.nodes[1].variable(LEVEL, "7");
     group.nodes[1].stop();
     let refused = group.nodes[1].run_until_exit();
     assert_eq!(refused.status.code(), Some(4));
-    let words = "feature level 7, but this node supports only level 6; upgrade roadstead";
+    let words = "feature level 8, but this node supports only level 7; upgrade roadstead";
     assert!(refused.stderr.contains(words), "{}", refused.stderr);
-    group.nodes[1].variable(LEVEL, "7");
+    group.nodes[1].variable(LEVEL, "8");
     group.nodes[1].run();
     push(&group, "after");
 }
 
 #[test]
 fn a_new_cluster_starts_at_the_highest_level_that_all_members_support() {
-    for level in [6, 7] {
+    for level in [7, 8] {
         let mut group = Group::prepare(2);
         // The member with the lower address bootstraps the cluster.
         let joining = usize::from(group.address(0) < group.address(1));
@@ -130,7 +130,7 @@ fn a_new_cluster_starts_at_the_highest_level_that_all_members_support() {
 
 #[test]
 fn a_node_that_is_limited_to_an_older_level_does_not_start() {
-    let mut group = Group::prepare_with(1, |_| "featurelevel: 5".to_owned());
+    let mut group = Group::prepare_with(1, |_| "featurelevel: 6".to_owned());
     let refused = group.nodes[0].run_until_exit();
-    refused.expect_failure(&["cluster.featurelevel", "6 or more"]);
+    refused.expect_failure(&["cluster.featurelevel", "7 or more"]);
 }

@@ -20,11 +20,11 @@ fn unblock(upstream: &Registry) {
 
 #[test]
 fn a_refusal_is_passed_on_and_outlasts_an_outage_and_a_restart() {
-    for (level, is_by_tag) in [("6", true), ("6", false), ("7", true), ("7", false)] {
+    for is_by_tag in [true, false] {
         let mut upstream = site();
         let (index, [image, _]) = push_index(&upstream.repository("app"), "v1");
         let other = put(&upstream.repository("app"), "v2", note("good"));
-        let setup = Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", level);
+        let setup = Setup::default();
         let mut edge = Registry::start(setup.variable("REGISTRY_PROXY_REMOTEURL", &url(&upstream)));
         let app = edge.repository("app");
         has(&app, "v1", &index);
@@ -161,7 +161,7 @@ fn every_rule_of_the_upstream_reaches_an_anonymous_edge_but_a_lost_permission_do
 
 #[test]
 fn a_block_outlasts_the_deletion_of_its_image_and_shows_in_the_status() {
-    for (level, keeps_deleted) in [("6", "false"), ("7", "false"), ("7", "true")] {
+    for keeps_deleted in ["false", "true"] {
         let upstream = site();
         let source = upstream.repository("app");
         let [used, idle, good] = ["used", "idle", "good"].map(|it| put(&source, it, note(it)));
@@ -169,7 +169,7 @@ fn a_block_outlasts_the_deletion_of_its_image_and_shows_in_the_status() {
             "remoteurl: {}\nkeepdeleted: {keeps_deleted}",
             url(&upstream)
         );
-        let setup = Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", level);
+        let setup = Setup::default();
         let mut edge = Registry::start(setup.with("proxy", &proxy));
         let app = edge.repository("app");
         for (tag, manifest) in [("used", &used), ("idle", &idle), ("good", &good)] {

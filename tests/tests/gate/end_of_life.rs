@@ -73,20 +73,3 @@ fn an_image_that_passed_before_is_announced_and_served_for_30_days() {
     has(&app, "clean", &manifest);
     wait_until_cleared(&registry, "exception_expiring");
 }
-
-#[test]
-fn below_level_7_only_a_new_image_gets_the_finding() {
-    let lab = Lab::new();
-    let registry = Registry::start(lab.setup().variable("ROADSTEAD_FEATURE_LEVEL", "6"));
-    let _worker = lab.worker(&registry, &[]);
-    let app = registry.repository("app");
-    let [manifest, _] = ["clean", "expired"].map(|package| push(&app, package));
-    for image in ["app:clean", "app:expired"] {
-        settled(&registry, image);
-    }
-    apply(&registry, &denying(json!({})));
-    lab.write("clean.expired", "");
-    assert_eq!(rescan(&registry), 0);
-    has(&app, "clean", &manifest);
-    denied(&app, "expired", DENIED);
-}

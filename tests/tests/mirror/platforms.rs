@@ -3,7 +3,7 @@
 use roadstead_tests::client::Image;
 use roadstead_tests::fixture::{self, Document, digest};
 use roadstead_tests::visitor::text;
-use roadstead_tests::{Group, Proxy, Registry, Repository, Setup};
+use roadstead_tests::{Proxy, Registry, Repository, Setup};
 use serde_json::{Value, json};
 
 use super::scenario::{
@@ -541,28 +541,4 @@ fn an_image_without_a_selected_platform_still_moves_its_tag() {
         .mentions(NOT_COPIED);
     pull(&copy, &single);
     check(&sites[0], 0);
-}
-
-#[test]
-fn the_previous_feature_level_refuses_a_filter_and_a_sparse_index() {
-    let mut target = Group::prepare_with(1, |_| "featurelevel: 6".to_owned())
-        .nodes
-        .remove(0);
-    target.run();
-    let source = replicating("push", &url(&target), only(&["linux/amd64"]));
-    build(&source.repository("app"), "v1", 10);
-    let refused = cli(&source, "replication run").expect_exit(1);
-    assert!(
-        format!("{refused:?}").contains("requires feature level 7"),
-        "{refused:?}"
-    );
-    target.repository("app").get_manifest("v1").expect(404);
-
-    let create =
-        "replication create plant --direction pull --repository app --platform linux/amd64";
-    let refused = cli(&target, &format!("{create} --url {}", url(&source)));
-    assert!(
-        refused.stderr.contains("requires feature level 7"),
-        "{refused:?}"
-    );
 }

@@ -320,20 +320,10 @@ fn nodes_add_up_and_lose_nothing_in_an_outage() {
 }
 
 #[test]
-fn counting_begins_at_level_7_and_a_shutdown_writes_the_counts() {
-    let mut group = Group::prepare_each(1, |_, setup| setup.variable(FLUSH, "3600000"));
-    let mut registry = group.nodes.remove(0);
-    registry.variable("REGISTRY_CLUSTER_FEATURELEVEL", "6");
-    registry.run();
+fn a_shutdown_writes_the_counts() {
+    let mut registry = Registry::start(Setup::default().variable(FLUSH, "3600000"));
     registry.repository("app").push_image("v1", 1);
-    let refused = admin(&registry, "usage --since 1d");
-    assert!(refused.stderr.contains("feature level 7"), "{refused:?}");
-    admin(&registry, "usage").expect_exit(0);
-
-    registry.variable("REGISTRY_CLUSTER_FEATURELEVEL", "7");
-    registry.restart();
-    admin(&registry, "cluster raise-feature-level 7").expect_exit(0);
     registry.repository("app").get_manifest("v1").expect(200);
     registry.restart();
-    wait_for(&registry, "--since 1d", &json!({ "pulls": 1, "pushes": 0 }));
+    wait_for(&registry, "--since 1d", &json!({ "pulls": 1, "pushes": 1 }));
 }

@@ -82,20 +82,20 @@ fn backup_of_a_stopped_survivor_restores() {
 
 #[test]
 fn raised_feature_level_is_rolled_back_by_an_earlier_backup() {
-    let mut registry = migrated(Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", "6"));
+    let mut registry = migrated(Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", "7"));
     back_up(&registry);
-    registry.variable("ROADSTEAD_FEATURE_LEVEL", "7");
+    registry.variable("ROADSTEAD_FEATURE_LEVEL", "8");
     registry.restart();
-    run_cli(&registry, &["cluster", "raise-feature-level", "7"]).expect_exit(0);
+    run_cli(&registry, &["cluster", "raise-feature-level", "8"]).expect_exit(0);
     registry.repository("app").push_image("later", 3);
     lose_metadata(&mut registry);
     let restored = offline(&registry, &["restore", "backup"])
         .expect_exit(0)
         .stdout;
     assert!(restored.contains("lost tag: app:later"), "{restored}");
-    registry.variable("ROADSTEAD_FEATURE_LEVEL", "6");
+    registry.variable("ROADSTEAD_FEATURE_LEVEL", "7");
     registry.run();
-    assert_eq!(levels(&registry), [6, 6]);
+    assert_eq!(levels(&registry), [7, 7]);
     run_cli(&registry, &["verify"]).expect_exit(0);
     serves_both(&registry);
     assert!(run_cli_json(&registry, &["gc", "status"])["alarm"].is_null());

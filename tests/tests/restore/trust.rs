@@ -527,14 +527,14 @@ fn a_lost_store_is_restored_with_the_metadata_of_a_surviving_node() {
 #[test]
 fn carrying_forward_keeps_the_feature_level() {
     let setup = Setup::default().with("access", ACCESS);
-    let mut registry = auth::start(setup.variable("ROADSTEAD_FEATURE_LEVEL", "6"));
+    let mut registry = auth::start(setup.variable("ROADSTEAD_FEATURE_LEVEL", "7"));
     let old = robot(&registry, "create ci --grant a:pull");
     back_up(&registry);
-    registry.variable("ROADSTEAD_FEATURE_LEVEL", "7");
+    registry.variable("ROADSTEAD_FEATURE_LEVEL", "8");
     registry.restart();
-    admin(&registry, "cluster raise-feature-level 7").expect_exit(0);
+    admin(&registry, "cluster raise-feature-level 8").expect_exit(0);
     let new = robot(&registry, "rotate ci");
-    registry.variable("ROADSTEAD_FEATURE_LEVEL", "6");
+    registry.variable("ROADSTEAD_FEATURE_LEVEL", "7");
     restore(&mut registry, "backup", 0);
     assert_eq!(statuses(&registry, &[old, new]), [401, 200]);
 }
@@ -572,7 +572,7 @@ fn a_backup_of_an_old_release_gets_the_state_that_its_level_lacks() {
     let app = registry.repository("team/app");
     assert_ne!(app.get_manifest("latest").status, 200);
     app.get_manifest("list").expect(200);
-    assert_eq!(release::levels(&registry)[0], 6);
+    assert_eq!(release::levels(&registry)[0], release::FLOOR);
 
     restore(&mut registry, "backup --rewind-all", 0);
     assert_lists(

@@ -2,14 +2,15 @@
 
 use std::fs;
 
-use roadstead_tests::cli::{run_cli, run_cli_json};
+use roadstead_tests::cli::run_cli_json;
 use roadstead_tests::receiver::Receiver;
 use roadstead_tests::release::back_up;
 use roadstead_tests::{Registry, Setup, directory};
 use serde_json::{Value, json};
 
 use super::scenario::{
-    REFUSED, apply, delete, eventually, get, push, refuse, start, tags_until, webhook, with,
+    REFUSED, apply, delete, eventually, get, give_key, push, refuse, start, tags_until, webhook,
+    with,
 };
 
 const TOKEN: &str = "t0ken-in-the-path";
@@ -69,23 +70,34 @@ fn without_a_key_the_audit_log_has_only_the_origin() {
 }
 
 #[test]
-fn a_stored_path_is_encrypted_after_the_raise_and_its_files_still_apply() {
+fn a_stored_path_is_encrypted_once_there_is_a_key_and_its_files_still_apply() {
     let receiver = Receiver::start(200);
-    let mut registry = start(Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", "6"));
-    let signed = with(&hook(&receiver, "?q=1"), json!({ "secret": "signing" }));
-    apply(&registry, &signed);
-    // This is the form that 0.6.0 can deliver.
+    let mut registry = Registry::start(Setup::default());
+    apply(&registry, hook(&receiver, ""));
     let earlier = get(&registry, "webhooks");
-    assert!(earlier.contains(&format!("{TOKEN}?(stored)")), "{earlier}");
-    assert!(!audit(&registry).contains(TOKEN));
+    assert!(earlier.contains(TOKEN), "{earlier}");
 
-    registry.variable("ROADSTEAD_FEATURE_LEVEL", "7");
+    give_key(&mut registry);
     registry.restart();
-    run_cli(&registry, &["cluster", "raise-feature-level", "7"]).expect_exit(0);
     eventually("the path is encrypted", || {
         !get(&registry, "webhooks").contains(TOKEN)
     });
+    for document in [earlier, hook(&receiver, "").to_string()] {
+        assert!(apply(&registry, document).ends_with("1 unchanged"));
+    }
+    let sent_to = target(&registry, &receiver, "v1");
+    assert_eq!(sent_to, format!("/events/{TOKEN}"));
+}
+
+#[test]
+fn a_document_with_a_plain_path_and_stored_secrets_applies_only_to_its_url() {
+    let receiver = Receiver::start(200);
+    let registry = start(Setup::default());
+    let signed = with(&hook(&receiver, "?q=1"), json!({ "secret": "signing" }));
+    apply(&registry, &signed);
     let unsigned = with(&signed, json!({ "secret": "(stored)" }));
+    // This is how `get` printed a webhook before its path was encrypted.
+    let earlier = unsigned.to_string().replace("?q=1", "?(stored)");
     for document in [earlier.clone(), signed.to_string(), unsigned.to_string()] {
         assert!(apply(&registry, document).ends_with("1 unchanged"));
     }

@@ -24,7 +24,7 @@ pub(super) fn write(registry: &Registry, name: &str, contents: &str) -> String {
     path.display().to_string()
 }
 
-fn give_key(registry: &mut Registry) {
+pub(super) fn give_key(registry: &mut Registry) {
     let file = write(registry, "keys", KEY);
     registry.variable("REGISTRY_SECRETS_KEYFILE", &file);
     registry.variable("ROADSTEAD_RELOAD_MS", "50");

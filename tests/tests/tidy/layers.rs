@@ -270,7 +270,7 @@ fn only_the_state_machine_knows_the_levels_of_older_releases() {
         ),
         (
             "cluster/src/metadata/level.rs",
-            "pub const NEW: u64 = 7;",
+            "pub const NEW: u64 = 8;",
             0,
         ),
     ] {

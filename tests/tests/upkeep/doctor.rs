@@ -75,16 +75,16 @@ fn risky_settings_are_reported() {
             .with("scrub", "period: 0s")
             .with("storage", "reserve: 1000TiB")
             .with("access", access)
-            .variable("ROADSTEAD_FEATURE_LEVEL", "6"),
+            .variable("ROADSTEAD_FEATURE_LEVEL", "7"),
     );
-    registry.variable("ROADSTEAD_FEATURE_LEVEL", "7");
+    registry.variable("ROADSTEAD_FEATURE_LEVEL", "8");
     registry.restart();
     assert_eq!(findings(&registry, "certificates"), "");
     let expired = authority.issue_until(2020);
     fs::write(authority.file("tls.crt"), expired.certificate).unwrap();
     fs::write(authority.file("tls.key"), expired.key).unwrap();
     for (check, words) in [
-        ("versions", ["warning", "feature level is 6"]),
+        ("versions", ["warning", "feature level is 7"]),
         (
             "certificates",
             ["error", "HTTPS certificate of node 1 has expired"],

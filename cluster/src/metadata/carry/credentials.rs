@@ -6,7 +6,6 @@ use roadstead_proto::rpc::resources::Kind;
 use roadstead_proto::rpc::state::{Account, Counter, Credential, Robot};
 
 use super::{Amendment, Later, restore_call};
-use crate::metadata::level;
 use crate::metadata::limits::{ACCOUNTS_MAX, ROBOTS_MAX};
 use crate::metadata::resources::project_of;
 use crate::metadata::view::{Fault, View, ViewExt};
@@ -25,8 +24,8 @@ impl Amendment<'_> {
             let current = current
                 .filter(|current| account.subject.is_empty() || current.subject == account.subject);
             let is_forgotten = current.is_none() && later.knew(account.signed_in_at_unix_ms);
-            let mut current = current.unwrap_or_default();
-            self.standing(&user, &mut account, &mut current);
+            let current = current.unwrap_or_default();
+            self.standing(&user, &mut account, &current);
             let lists = [
                 ("session", &mut account.sessions, &current.sessions),
                 ("personal token", &mut account.tokens, &current.tokens),
@@ -61,7 +60,7 @@ impl Amendment<'_> {
 
     /// Takes what the identity source said later. The provider may also have replaced the refresh
     /// token, and accept only the newest.
-    fn standing(&mut self, user: &str, own: &mut Account, later: &mut Account) {
+    fn standing(&mut self, user: &str, own: &mut Account, later: &Account) {
         let asked_at = |account: &Account| match &account.standing {
             Some(standing) => standing.asked_at_unix_ms,
             None => account.signed_in_at_unix_ms,
@@ -72,16 +71,12 @@ impl Amendment<'_> {
         if accounts::confirmed_at_unix_ms(later) > accounts::confirmed_at_unix_ms(own) {
             own.groups.clone_from(&later.groups);
         }
-        if self.level >= level::PROVIDER_CHECKS && later.standing.is_some() {
+        if later.standing.is_some() {
             if accounts::is_refused(later) && !accounts::is_refused(own) {
                 self.carried
                     .push(format!("the identity provider's refusal of {user}"));
             }
             own.standing.clone_from(&later.standing);
-        } else if accounts::is_refused(later) {
-            // This level cannot store a pause, so the credentials end.
-            later.sessions.clear();
-            later.tokens.clear();
         }
     }
 

@@ -53,16 +53,11 @@ fn of_event<V: View + ?Sized>(view: &V, event: &Event) -> Result<Option<Deleted>
     }))
 }
 
-/// Writes rows for the deletions at the end of the audit log, in one repository or in all.
-fn seed<V: View + ?Sized>(
-    transaction: &mut Transaction<'_, V>,
-    repository: Option<&str>,
-) -> Result<(), Fault> {
+/// Writes rows for the deletions at the end of the audit log.
+fn seed<V: View + ?Sized>(transaction: &mut Transaction<'_, V>) -> Result<(), Fault> {
     let last = events::bounds(transaction)?.last;
     for event in events::between(transaction, last.saturating_sub(EVENTS_SEEDED_MAX), last)? {
-        if repository.is_none_or(|it| it == event.repository)
-            && let Some(mut deleted) = of_event(transaction, &event)?
-        {
+        if let Some(mut deleted) = of_event(transaction, &event)? {
             let name = if event.tag.is_empty() {
                 &event.digest
             } else {
@@ -84,21 +79,7 @@ pub(in crate::metadata) fn raised<V: View + ?Sized>(
     if value > 0 {
         transaction.put(&keys::seeded_at(), &Counter { value });
     }
-    seed(transaction, None)
-}
-
-/// Runs a query on a view that has the rows of one repository or of all, also below feature level 7.
-pub fn with_rows<T>(
-    view: &dyn View,
-    repository: Option<&str>,
-    query: impl FnOnce(&dyn View) -> Result<T, Fault>,
-) -> Result<T, Fault> {
-    if is_recorded(view)? {
-        return query(view);
-    }
-    let mut seeded = Transaction::new(view);
-    seed(&mut seeded, repository)?;
-    query(&seeded)
+    seed(transaction)
 }
 
 pub(super) fn remembered(

@@ -37,7 +37,7 @@ pub(crate) struct Group {
     pub(crate) proposal_timeout: Duration,
     pub(crate) tls: Option<Tls>,
     pub(crate) reads: Reads,
-    /// Highest feature level that the cluster may be raised to: 6 or more.
+    /// Highest feature level that the cluster may be raised to: 7 or more.
     #[serde(rename = "featurelevel", with = "As::<Option<FeatureLevel>>")]
     #[schemars(extend("otherwise" = "the highest that this version supports"))]
     pub(crate) feature_level: Option<u64>,
@@ -131,7 +131,7 @@ text_form!(Peer => Address, "host:port, for example node1.example:7400", |text| 
 });
 
 form!(FeatureLevel: Digits => u64, |digits| {
-    let wanted = "expected a feature level of 6 or more (before you upgrade, remove a lower one from \
+    let wanted = "expected a feature level of 7 or more (before you upgrade, remove a lower one from \
                   every member and restart each with its present binary)";
     digits.0.parse().ok().filter(|level| *level >= level::FLOOR).ok_or(wanted.to_owned())
 });

@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use roadstead_proto::selector::{
-    TagSelector, check_pattern, check_range, is_expression, matches_any,
-};
+use roadstead_proto::selector::{TagSelector, check_pattern, check_range, matches_any};
 use roadstead_proto::{RepositoryGlob, Tag, platform};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -219,12 +217,6 @@ impl ReplicationRule {
 
     pub(crate) fn filters_tags(&self) -> bool {
         !self.selector().is_empty() || !self.excluded_tags.is_empty()
-    }
-
-    /// Returns whether one of its tag patterns is a regular expression.
-    pub(crate) fn has_expressions(&self) -> bool {
-        let patterns = [&self.tags, &self.except, &self.excluded_tags];
-        patterns.into_iter().flatten().any(|it| is_expression(it))
     }
 
     /// Checks that the keys of the rule are consistent.

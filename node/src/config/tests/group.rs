@@ -44,7 +44,7 @@ fn every_key_is_read() {
     let group = group(
         "name: prod, listen: ':7400', advertise: 'n:7400', join: 'm:7400', insecure: true, \
          heartbeat: 100ms, election: {min: 1s, max: 2s}, proposaltimeout: 5s, \
-         tls: {ca: a, certificate: b, key: c}, featurelevel: 6, drain: {notice: 1s, timeout: 0s}, \
+         tls: {ca: a, certificate: b, key: c}, featurelevel: 7, drain: {notice: 1s, timeout: 0s}, \
          reads: {local_after: 7s, stale_tags: during-outage}",
     );
     assert_eq!(group.name, "prod");
@@ -63,7 +63,7 @@ fn every_key_is_read() {
     let tls = group.tls.expect("TLS");
     let files = [tls.ca, tls.certificate, tls.key];
     assert_eq!(files, ["a", "b", "c"].map(PathBuf::from));
-    assert_eq!(group.feature_level, Some(6));
+    assert_eq!(group.feature_level, Some(7));
     assert_eq!(group.drain.notice, Duration::from_secs(1));
     assert_eq!(group.drain.timeout, Some(Duration::ZERO));
     assert_eq!(group.reads.local_after, Duration::from_secs(7));
@@ -98,7 +98,7 @@ fn rejects_invalid_cluster_settings_with_the_reason() {
             format!("{one}, tls: {{ca: x}}"),
             "cluster.tls.key is missing",
         ),
-        (format!("{one}, featurelevel: 5"), "cluster.featurelevel"),
+        (format!("{one}, featurelevel: 6"), "cluster.featurelevel"),
         (
             format!("{one}, reads: {{stale_tags: always}}"),
             "during-outage",

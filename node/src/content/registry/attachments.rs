@@ -10,7 +10,7 @@ use std::collections::{BTreeSet, HashMap};
 use bytes::Bytes;
 use roadstead_cluster::in_use::Awaited;
 use roadstead_cluster::metadata::{Fault, View, trash};
-use roadstead_cluster::{activity, deleted, events, image, read, unix_ms};
+use roadstead_cluster::{activity, events, image, read, unix_ms};
 use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::rpc::state::{Event, Manifest};
 use roadstead_proto::{Digest, Reference};
@@ -29,12 +29,6 @@ pub(crate) fn history(
     repository: &str,
     attachment: &Attachment,
 ) -> Result<History, Fault> {
-    deleted::with_rows(view, Some(repository), |view| {
-        recorded(view, repository, attachment)
-    })
-}
-
-fn recorded(view: &dyn View, repository: &str, attachment: &Attachment) -> Result<History, Fault> {
     let subject = attachment.subject.as_str();
     let mut history = History {
         is_complete: true,

@@ -23,27 +23,25 @@ pub(crate) fn read(
     names: &[Reference],
     last: Option<&str>,
 ) -> Result<Listing, Fault> {
-    deleted::with_rows(view, Some(repository), |view| {
-        let settings = read::settings(view)?.unwrap_or_default();
-        let mut reader = Reader {
-            view,
-            repository,
-            resolution_ms: activity::resolution_ms(view)?,
-            listing: Listing {
-                registry: Identity {
-                    id: settings.cluster_id,
-                    incarnation: settings.incarnation,
-                },
-                exists: read::repository(view, repository)?.is_some(),
-                ..Listing::default()
+    let settings = read::settings(view)?.unwrap_or_default();
+    let mut reader = Reader {
+        view,
+        repository,
+        resolution_ms: activity::resolution_ms(view)?,
+        listing: Listing {
+            registry: Identity {
+                id: settings.cluster_id,
+                incarnation: settings.incarnation,
             },
-        };
-        match names {
-            [] => reader.page(last.unwrap_or_default())?,
-            names => reader.images(names.to_vec())?,
-        }
-        Ok(reader.listing)
-    })
+            exists: read::repository(view, repository)?.is_some(),
+            ..Listing::default()
+        },
+    };
+    match names {
+        [] => reader.page(last.unwrap_or_default())?,
+        names => reader.images(names.to_vec())?,
+    }
+    Ok(reader.listing)
 }
 
 /// Returns the digests that a tag has had within its last `limit` changes, newest first.

@@ -319,7 +319,7 @@ impl Push<'_> {
             }
         }
         if let Some(platforms) = self.omitted.filter(|it| !it.is_empty()) {
-            Box::pin(registry.allow_omission(&mut put, platforms)).await?;
+            Registry::allow_omission(&mut put, platforms)?;
         }
         if !put.is_cached {
             registry.check_signatures_kept(&put).await?;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use roadstead_cluster::metadata::traffic::{self, sizes};
 use roadstead_cluster::metadata::view::ViewExt;
-use roadstead_cluster::metadata::{Fault, View, keys, level};
+use roadstead_cluster::metadata::{Fault, View, keys};
 use roadstead_cluster::{Error, Metadata, milliseconds, read, unix_ms};
 use roadstead_crash::bound;
 use roadstead_proto::rpc::metadata::command::Action;
@@ -73,16 +73,12 @@ impl Registry {
         lock(&self.meter.shards[SHARD.with(|it| *it)]).add(used, is_part);
     }
 
-    /// Writes the counts. They are kept if that fails, and discarded below the feature level.
+    /// Writes the counts. They are kept if that fails.
     pub(crate) async fn flush_counts(&self) -> Result<(), Error> {
         let (metadata, mut outbox) = (&self.metadata, self.meter.outbox.lock().await);
         outbox.send(metadata).await?;
-        let is_enabled = metadata.feature_level()? >= level::TRAFFIC;
         let shards = self.meter.shards.iter();
         let tallies = Vec::from_iter(shards.map(|it| std::mem::take(&mut *lock(it))));
-        if !is_enabled {
-            return Ok(());
-        }
         for repositories in tally::batches(tallies) {
             outbox.sequence += 1;
             let (boot, sequence) = (metadata.boot(), outbox.sequence);
@@ -115,10 +111,7 @@ impl Registry {
     async fn record_sizes(&self) -> Result<(), Source> {
         let (metadata, day) = (&self.metadata, today());
         let recorded = metadata.read_rows(|view| sizes::days(view))?;
-        if !metadata.status().is_leader
-            || metadata.feature_level()? < level::TRAFFIC
-            || recorded.is_some_and(|it| it.last == day)
-        {
+        if !metadata.status().is_leader || recorded.is_some_and(|it| it.last == day) {
             return Ok(());
         }
         let resources = metadata.resources()?;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use roadstead_cluster::metadata::view::ViewExt;
-use roadstead_cluster::metadata::{Fault, View, keys, level};
-use roadstead_cluster::{Error, deleted, read};
+use roadstead_cluster::metadata::{Fault, View, keys};
+use roadstead_cluster::{deleted, read};
 use roadstead_proto::platform::{self, Names};
 use roadstead_proto::rpc::metadata::PutManifest;
 use roadstead_proto::rpc::state::Manifest;
@@ -90,8 +90,7 @@ impl Registry {
     }
 
     /// Lets the copy of an index lack the manifests of these platforms.
-    pub(super) async fn allow_omission(
-        &self,
+    pub(super) fn allow_omission(
         put: &mut PutManifest,
         platforms: &Names,
     ) -> Result<(), RegistryError> {
@@ -102,20 +101,12 @@ impl Registry {
                 put.omitted.insert(content.digest.clone(), names);
             }
         }
-        let refusal = match put.omitted.len() {
-            0 => return Ok(()),
-            count if count > OMITTED_MAX => format!("it omits more than {OMITTED_MAX} manifests"),
-            _ => match self
-                .metadata
-                .require_feature_level(level::SPARSE_INDEXES)
-                .await
-            {
-                Err(error @ Error::FeatureLevel { .. }) => error.to_string(),
-                result => return result.map_err(RegistryError::metadata),
-            },
-        };
-        Err(RegistryError::ManifestForbidden(format!(
-            "cannot store only some platforms of an index: {refusal}"
-        )))
+        if put.omitted.len() > OMITTED_MAX {
+            return Err(RegistryError::ManifestForbidden(format!(
+                "cannot store only some platforms of an index: it omits more than {OMITTED_MAX} \
+                 manifests"
+            )));
+        }
+        Ok(())
     }
 }

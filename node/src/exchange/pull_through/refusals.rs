@@ -1,13 +1,12 @@
 //! Remembers what the pull gate of a Roadstead upstream refuses, until it serves the image again.
 //!
 //! A refusal is stored in the manifest's row. A local file holds it until that is committed, which
-//! takes a quorum and [`level::UPSTREAM_REFUSALS`].
+//! takes a quorum.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::{fs, io, iter};
 
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::{read, scans};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::policy::RecordRefusal;
@@ -165,15 +164,13 @@ impl CachedRepository {
         digests.push(digest.to_owned());
         digests.dedup();
         self.store_locally(&digests, reason).await;
-        if registry.read_rows(|view| read::feature_level(view))? >= level::UPSTREAM_REFUSALS {
-            let record = Action::RecordRefusal(RecordRefusal {
-                repository: name.to_owned(),
-                digests: digests.clone(),
-                reason: reason.map(str::to_owned),
-            });
-            registry.metadata().execute::<()>(record).await?;
-            self.store_locally(&digests, None).await;
-        }
+        let record = Action::RecordRefusal(RecordRefusal {
+            repository: name.to_owned(),
+            digests: digests.clone(),
+            reason: reason.map(str::to_owned),
+        });
+        registry.metadata().execute::<()>(record).await?;
+        self.store_locally(&digests, None).await;
         Ok(())
     }
 

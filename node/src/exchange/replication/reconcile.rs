@@ -52,10 +52,7 @@ impl Route {
         }
         let mut names = BTreeSet::from_iter(self.source().repositories().await?);
         if self.is_push() && self.config.deletes {
-            names.extend(
-                self.local
-                    .read(|view| deleted::with_rows(view, None, deleted::repositories))?,
-            );
+            names.extend(self.local.read(|view| deleted::repositories(view))?);
         }
         Ok(names)
     }

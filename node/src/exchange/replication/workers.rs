@@ -7,9 +7,8 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use roadstead_cluster::metadata::PULL_RULE_CREDENTIAL;
-use roadstead_cluster::metadata::level::DELETED_ROWS;
 use roadstead_cluster::metadata::notices;
-use roadstead_cluster::{events, read, unix_ms};
+use roadstead_cluster::{events, unix_ms};
 use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{AdvanceCursor, OpenCursor};
@@ -94,13 +93,9 @@ impl Rule {
     /// Another product cannot show that a tag was pushed again, so the deletions up to `done` are not
     /// repeated there.
     pub(super) async fn record_forwarding(&self, done: Option<u64>) -> Result<(), Source> {
-        let (level, cursor, mut wanted) = self.local.metadata().read_local(|view| {
+        let (cursor, mut wanted) = self.local.metadata().read_local(|view| {
             let cursor = events::cursor(view, &cursor_name(self.name()))?;
-            Ok((
-                read::feature_level(view)?,
-                cursor,
-                forwarding::of(view, &self.config)?,
-            ))
+            Ok((cursor, forwarding::of(view, &self.config)?))
         })?;
         wanted.peer = lock(&self.route.progress)
             .peer
@@ -113,7 +108,7 @@ impl Rule {
             wanted.after = unix_ms();
         }
         let is_changed = cursor.is_some_and(|it| it.forwarding.as_ref() != Some(&wanted));
-        if is_changed && level >= DELETED_ROWS {
+        if is_changed {
             self.update(AdvanceCursor {
                 forwarding: Some(wanted),
                 ..AdvanceCursor::default()

@@ -229,9 +229,7 @@ impl From<AccountError> for WebError {
             E::Description | E::Lifetime | E::Limits(_) | E::TooManyTokens | E::Unknown => {
                 Self::BadRequest(error.to_string())
             }
-            E::NameTaken | E::TooManyUsers | E::TooManyGroups | E::FeatureLevel(_) => {
-                Self::Forbidden(error.to_string())
-            }
+            E::NameTaken | E::TooManyUsers | E::TooManyGroups => Self::Forbidden(error.to_string()),
         }
     }
 }

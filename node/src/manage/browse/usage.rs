@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use roadstead_cluster::metadata::traffic::{self, sizes};
-use roadstead_cluster::metadata::{Fault, Reach, Table, View, level};
+use roadstead_cluster::metadata::{Fault, Reach, Table, View};
 use roadstead_cluster::read;
 use roadstead_cluster::resources::is_within;
 use roadstead_proto::RepositoryName;
@@ -79,7 +79,6 @@ impl Browser {
         principal: &Principal,
         query: UsageQuery,
     ) -> Result<UsageReport, Error> {
-        self.metadata.require_feature_level(level::TRAFFIC).await?;
         let reader = Reader::new(principal.clone(), self.metadata.resources()?);
         let prefix = query.prefix.parse::<RepositoryName>();
         let found = self.read(move |view| report(view, &reader, &query)).await?;

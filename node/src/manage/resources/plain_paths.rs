@@ -1,6 +1,5 @@
 //! Encrypts the paths of webhooks that were stored without a key, or at an earlier feature level.
 
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::resources::Snapshot;
 use roadstead_cluster::{CommandError, Error, Metadata};
 use roadstead_proto::rpc::metadata::command::Action;
@@ -24,9 +23,6 @@ async fn encrypt(metadata: &Metadata, keys: &Keys) -> Result<(), CommandError> {
     let Some(key) = keys.fingerprints().into_iter().next() else {
         return Ok(());
     };
-    if metadata.feature_level()? < level::SECRET_PATHS {
-        return Ok(());
-    }
     let command = plan(&*metadata.resources()?, keys);
     if command.changes.is_empty() {
         return Ok(());

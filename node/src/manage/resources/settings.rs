@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use roadstead_cluster::metadata::view::ViewExt;
-use roadstead_cluster::metadata::{Fault, View, keys, level, pair};
+use roadstead_cluster::metadata::{Fault, View, keys, pair};
 use roadstead_cluster::read;
 use roadstead_cluster::resources::{is_within, kind_name, project_of, pushed_in_trash};
 use roadstead_proto::rpc::resources::{Kind, Resource, Settings};
@@ -227,25 +227,6 @@ fn check_pair(context: &Context<'_>, name: &str, keys: &Settings) -> Result<(), 
     Ok(())
 }
 
-/// Refuses `platforms` while a member may run a release that cannot read that key.
-fn check_platforms(
-    context: &Context<'_>,
-    name: &str,
-    keys: &Settings,
-) -> Result<(), ResourceError> {
-    let (required, current) = (
-        level::SPARSE_INDEXES,
-        context.resources.metadata.feature_level()?,
-    );
-    if current < required
-        && settings::rule(name, &keys.json).is_ok_and(|it| !it.platforms.is_empty())
-    {
-        let error = roadstead_cluster::Error::FeatureLevel { required, current };
-        return Err(ResourceError::Conflict(format!("platforms: {error}")));
-    }
-    Ok(())
-}
-
 /// Returns the patterns of the local repositories that a rule is meant for.
 fn claimed_by(rule: &ReplicationRule) -> Vec<String> {
     match rule.direction {
@@ -259,16 +240,6 @@ fn claimed_by(rule: &ReplicationRule) -> Vec<String> {
                 .collect()
         }
     }
-}
-
-/// Returns whether a rule needs [`level::TAG_SELECTORS`]. An older node refuses even an empty key
-/// that it does not know.
-fn uses_selectors(name: &str, keys: &Settings) -> bool {
-    let written = serde_json::from_str::<Value>(&keys.json).unwrap_or_default();
-    ["except", "versions"]
-        .iter()
-        .any(|key| written.get(key).is_some())
-        || settings::rule(name, &keys.json).is_ok_and(|rule| rule.has_expressions())
 }
 
 /// Returns whether a repository has a manifest that the cache did not fetch.
@@ -304,17 +275,7 @@ impl Handler for SettingsHandler {
             Kind::Upstream => self.check_upstream(context, name, &keys)?,
             _ => {
                 check_pair(context, name, &keys)?;
-                check_platforms(context, name, &keys)?;
                 keys.waits_if_unverified = keys.is_push && self.has_data_directory;
-            }
-        }
-        if kind == Kind::ReplicationRule && uses_selectors(name, &keys) {
-            let (required, current) = (
-                level::TAG_SELECTORS,
-                context.resources.metadata.feature_level()?,
-            );
-            if current < required {
-                return Err(roadstead_cluster::Error::FeatureLevel { required, current }.into());
             }
         }
         if kind == Kind::Upstream && current.is_none() {
@@ -323,8 +284,7 @@ impl Handler for SettingsHandler {
         let (owner, current) = (Owner { kind, name }, current.and_then(keys_of));
         let keyring = self.keyring.read_now();
         let has_key = !keyring.fingerprints().is_empty();
-        let has_level = context.resources.metadata.feature_level()? >= level::SECRET_PATHS;
-        let sealed = if kind == Kind::Webhook && has_key && has_level {
+        let sealed = if kind == Kind::Webhook && has_key {
             secrets::seal_with_path(&keyring, owner, current, &mut keys)
         } else {
             secrets::seal(&keyring, owner, current, &mut keys, Paths::OfChats)

@@ -1,6 +1,5 @@
 //! Begins and ends this site's half of a pair.
 
-use roadstead_cluster::metadata::level;
 use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{Document, Kind, Resource, Settings};
 use roadstead_proto::rpc::sites::change_pair::Change;
@@ -113,12 +112,7 @@ impl Sites {
         }
         let (settings, name) = (self.metadata.settings().await?, &request.name);
         Err(ResourceError::Conflict(
-            if settings.feature_level < level::SITE_PAIRS {
-                let level = level::SITE_PAIRS;
-                format!(
-                    "a pair needs feature level {level}; run `roadstead cluster raise-feature-level {level}` at {name}"
-                )
-            } else if !self.resources.has_access_rules() {
+            if !self.resources.has_access_rules() {
                 format!("a pair needs an `access` section in the configuration of {name}")
             } else if settings.cluster_id == request.other_cluster_id {
                 "both contexts lead to the same registry, or to one and its restored copy"

@@ -4,8 +4,8 @@ use std::fmt;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use bytes::Bytes;
+use roadstead_cluster::metadata::keys;
 use roadstead_cluster::metadata::view::ViewExt;
-use roadstead_cluster::metadata::{keys, level};
 use roadstead_cluster::scans::Class;
 use roadstead_cluster::{CommandError, Metadata, milliseconds, read, scans, unix_ms};
 use roadstead_proto::manifest::Content;
@@ -26,7 +26,7 @@ use crate::base::error::{OperationError, RegistryError, with_causes};
 use crate::base::task::spawn_blocking;
 use crate::config::Scanning;
 use crate::content::registry::Transfers;
-use crate::supply_chain::vulnerabilities::{self, EndOfLife, Recording};
+use crate::supply_chain::vulnerabilities::{self, Recording};
 
 /// The media types of the config of a container image.
 const IMAGE_CONFIGS: [&str; 2] = [
@@ -265,12 +265,11 @@ impl Jobs {
         lacks_packages: bool,
     ) -> Result<(), OperationError> {
         let (row, content) = (self.leased(&lease).await?, report.clone());
-        let can_store_grace = self.metadata().feature_level()? >= level::END_OF_LIFE_GRACE;
         let recording = Recording {
             scanner: row.job.as_ref().and_then(scans::job_scanner),
             has_sources: true,
             lacks_packages,
-            end_of_life: EndOfLife::of(&row, can_store_grace, unix_ms()),
+            end_of_life: Some(vulnerabilities::end_of_life_start(&row, unix_ms())),
         };
         let summary = spawn_blocking(move || vulnerabilities::summarize(&content, recording));
         let summary = match summary.await? {

@@ -5,7 +5,7 @@ use roadstead_proto::rpc::scans::{self as rpc, Summary};
 use sha2::{Digest, Sha256};
 
 use super::limits::DISTINCT_FINDINGS_MAX;
-use super::{Counts, EndOfLife, Notice, Severity, parse};
+use super::{Counts, Notice, Severity, parse};
 
 /// What a verdict records besides its findings.
 #[derive(Debug, Clone, Copy, Default)]
@@ -15,7 +15,8 @@ pub(crate) struct Recording<'a> {
     pub(crate) has_sources: bool,
     /// What the worker has found in the image's SBOM.
     pub(crate) lacks_packages: bool,
-    pub(crate) end_of_life: EndOfLife,
+    /// From when a reported end of life counts, in Unix milliseconds. `None` records no finding.
+    pub(crate) end_of_life: Option<u64>,
 }
 
 /// Returns the summary of a report, or why the report is unusable. A summary omits no finding.
@@ -27,7 +28,7 @@ pub(crate) fn summarize(content: &[u8], recording: Recording<'_>) -> Result<Summ
         _ => "the scanner's output is not a Trivy or Grype report".to_owned(),
     })?;
     let grace_until_unix_ms = match recording.end_of_life {
-        EndOfLife::CountsFrom(start) if report.is_end_of_life => {
+        Some(start) if report.is_end_of_life => {
             report.add_end_of_life();
             start
         }

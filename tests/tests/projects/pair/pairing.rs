@@ -1,7 +1,6 @@
 //! Beginning, checking and ending a pair.
 
 use roadstead_tests::Setup;
-use roadstead_tests::process::free_port;
 use roadstead_tests::proxy::Fault;
 use roadstead_tests::visitor::text;
 use roadstead_tests::wait::{LONG, until};
@@ -175,15 +174,6 @@ fn a_wrong_request_changes_nothing() {
     cut([&east, &west]);
     run_pair(&east, &west, "").expect_failure(7, &["east cannot reach west"]);
     heal([&east, &west]);
-    let peer = format!("127.0.0.1:{}", free_port());
-    let old = Setup::default().with("access", ACCESS).with(
-        "cluster",
-        &format!(
-            "listen: {peer}\nmembers: [{peer}]\nfeaturelevel: 6\ndatadir: {{folder}}/metadata"
-        ),
-    );
-    run_pair(&east, &Site::start_with("old", old), "")
-        .expect_failure(7, &["raise-feature-level 7"]);
     for site in [&east, &west] {
         assert!(site.must("site status").contains("not paired"));
         site.run("site promote --force")

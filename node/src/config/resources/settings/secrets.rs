@@ -59,7 +59,7 @@ pub(crate) fn destination(keys: &Value) -> Value {
 /// Returns whether a URL has [`STORED`] where it stands for no secret, as after a change of `format`.
 pub(crate) fn has_stray_placeholder(mut keys: Value, current: &Value) -> bool {
     let has_placeholder = keys["url"].as_str().is_some_and(|it| it.contains(STORED));
-    // The path of another format can be a secret only from a later feature level.
+    // The path of another format is a secret only if the node has a key.
     let leaves_chat = is_chat(current) && !is_chat(&keys);
     let secrets = take(&mut keys, Paths::OfChats);
     let is_stored = |name: &&str| secrets.get(*name).is_some_and(|it| it == STORED);

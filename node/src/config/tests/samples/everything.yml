@@ -102,7 +102,7 @@ cluster:
   election: { min: 500ms, max: 900ms }
   proposaltimeout: 8s
   reads: { local_after: 6s, stale_tags: during-outage }
-  featurelevel: 6
+  featurelevel: 7
   drain: { notice: 3s, timeout: 45s }
 gc:
   grace: 12h

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::limits::RESOURCE_CHANGES_MAX;
 use roadstead_cluster::milliseconds;
 use roadstead_cluster::resources::{kind_of, project_of, robot_entry};
@@ -329,8 +328,7 @@ impl Plan {
         }
         self.command.policy_revision = site.policy_revision;
         let last = &site.last_applied;
-        let is_routine =
-            last.origin == export.origin && site.accounts.feature_level >= level::SITE_PAIRS;
+        let is_routine = last.origin == export.origin;
         self.command.export = Some(AppliedExport {
             interval_ms: match export.exported_at_unix_ms - last.exported_at_unix_ms {
                 _ if !is_routine => 0,
