@@ -120,6 +120,7 @@ use crate::manage::blocking::Blocker;
 use crate::manage::browse::Browser;
 use crate::manage::promotion::Promoter;
 use crate::manage::resources::Resources;
+use crate::manage::sites::Sites;
 use crate::supply_chain::gate::Gate;
 use roadstead_proto::rpc::admin::descriptions_server::DescriptionsServer;
 use roadstead_proto::rpc::admin::images_server::ImagesServer;
@@ -319,6 +320,7 @@ impl Administration {
         });
         let service = AdministrationServer::new(Service {
             tools,
+            sites: identities.sites.clone(),
             stopped: stopped.clone(),
         });
         let remotes = RemotesServer::new(remotes::Service {
@@ -467,6 +469,7 @@ impl Administration {
 #[derive(Debug)]
 struct Service {
     tools: Tools,
+    sites: Option<Sites>,
     // Becomes true when the node starts to shut down.
     stopped: watch::Receiver<bool>,
 }

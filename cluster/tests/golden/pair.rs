@@ -47,6 +47,8 @@ fn report() -> Option<Report> {
         is_filtered: true,
         settings: [("k".into(), "v".into())].into(),
         incarnation: 8,
+        // The feature levels are never stored.
+        ..Report::default()
     })
 }
 

@@ -170,8 +170,12 @@ impl Rpc for Service {
         &self,
         request: Request<RaiseFeatureLevelRequest>,
     ) -> RpcResult<RaiseFeatureLevelResponse> {
-        audit::arguments(format!("level={}", request.get_ref().level));
-        cluster::raise_level(&self.tools, request.get_ref().level).await?;
+        let level = request.get_ref().level;
+        audit::arguments(format!("level={level}"));
+        if let Some(sites) = &self.sites {
+            Box::pin(sites.check_raise(level)).await?;
+        }
+        cluster::raise_level(&self.tools, level).await?;
         Ok(Response::new(RaiseFeatureLevelResponse {}))
     }
 

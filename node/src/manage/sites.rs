@@ -3,6 +3,7 @@
 
 mod descriptions;
 mod exchange;
+mod levels;
 mod limits;
 pub(crate) mod metrics;
 mod pairing;

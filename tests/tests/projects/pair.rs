@@ -2,6 +2,7 @@
 
 mod accounts;
 mod failover;
+mod levels;
 mod pairing;
 
 use std::fs;

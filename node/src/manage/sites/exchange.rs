@@ -113,9 +113,13 @@ impl Sites {
             .map_err(RegistryError::metadata)
     }
 
-    async fn receive(&self, pair: &Pair, news: News) -> Result<(), CommandError> {
+    async fn receive(&self, pair: &Pair, mut news: News) -> Result<(), CommandError> {
         if !pair::is_news(pair, &news, unix_ms()) {
             return Ok(());
+        }
+        // A member of release 0.7.0 would drop these fields, and its state would differ.
+        if let Some(report) = &mut news.report {
+            (report.feature_level, report.feature_level_max) = (0, 0);
         }
         let receive = self.change(Change::Receive(news));
         acting_as(pair::USER).scope(receive).await

@@ -3,13 +3,14 @@
 use roadstead_cluster::metadata::pair;
 use roadstead_proto::rpc::sites::change_pair::Change;
 use roadstead_proto::rpc::sites::{
-    News, Pair, PromoteSiteRequest, PromoteSiteResponse, Role, SiteRequest,
+    News, Pair, PromoteSiteRequest, PromoteSiteResponse, Report, Role, SiteRequest,
 };
 use roadstead_proto::rpc::state::Presence;
 use tokio::time::{Instant, sleep};
 
 use super::Sites;
 use super::exchange::{Failure, is_following};
+use super::levels;
 use super::limits::{PROMOTION_WAIT, RETRY_DELAY};
 use crate::base::error::OperationError;
 
@@ -64,6 +65,14 @@ fn next_step(pair: &Pair, own_obstacle: &str, comparison: u64) -> Step {
     Step::TakeOver
 }
 
+/// Refuses to promote a follower whose accounts the other site could not apply.
+fn refusal_for_level(pair: &Pair, own: &Report) -> Option<Step> {
+    let other = pair.other.as_ref()?;
+    let gap = levels::gap((&pair.name, own), (&pair.other_name, other))?;
+    let is_follower = pair::own(pair).role() == Role::Follower;
+    is_follower.then(|| Step::Refuse(format!("{}; {}", gap.cause, gap.remedy)))
+}
+
 impl Sites {
     pub(crate) async fn promote(
         &self,
@@ -83,7 +92,8 @@ impl Sites {
             let (pair, step) = match self.exchange().await {
                 Ok(pair) => {
                     let own = self.report(&pair).await?;
-                    let step = next_step(&pair, &own.obstacle, response.comparison);
+                    let step = refusal_for_level(&pair, &own)
+                        .unwrap_or_else(|| next_step(&pair, &own.obstacle, response.comparison));
                     (pair, step)
                 }
                 Err(failure) => (Pair::default(), Step::Obstacle(failure.to_string())),

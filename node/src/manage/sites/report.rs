@@ -84,6 +84,10 @@ impl Sites {
         };
         let keys = keys_of_rule(&resources, &pair.rule).unwrap_or_default();
         let settings = self.metadata.read_rows(|view| read::settings(view))?;
+        let settings = settings.unwrap_or_default();
+        let members = self.metadata.read_local(|view| read::members(view))?;
+        let members = members.iter().filter(|(_, member)| !member.removed);
+        let supported = members.map(|(_, member)| member.feature_level_max).min();
         let is_filled = progress.last_success_unix_ms >= pair.paired_at_unix_ms
             && pair::own(pair).compared >= pair.refill;
         Ok(Report {
@@ -93,7 +97,9 @@ impl Sites {
                 .unwrap_or_default(),
             image_lag_ms: is_filled.then_some(progress.lag_ms),
             rule_error: waiting.unwrap_or(progress.last_error),
-            incarnation: settings.unwrap_or_default().incarnation,
+            incarnation: settings.incarnation,
+            feature_level: settings.feature_level,
+            feature_level_max: supported.unwrap_or_default(),
             is_filtered: keys["repositories"] != json!(["**"])
                 || FILTERS.iter().any(|key| !keys[key].is_null()),
             settings: fingerprints(&self.metadata.board().settings(), &resources),

@@ -7,6 +7,7 @@ use roadstead_cluster::metadata::pair;
 use roadstead_proto::rpc::sites::{Pair, Position, Report, Role, Site};
 
 use super::exchange::Failure;
+use super::levels;
 use super::limits::{ACCOUNT_LAG_MS, IMAGE_LAG_MS, OVERWRITTEN_MS};
 use super::report::{ACCESS, HTPASSWD};
 use crate::base::format::{duration, time};
@@ -89,7 +90,10 @@ pub(super) fn assess(
     };
     match failure {
         Some(failure) => found.failure(failure, &here, &there),
-        None => found.roles(&here, &there),
+        None => {
+            found.roles(&here, &there);
+            found.levels(&here, &there);
+        }
     }
     if pair.other.is_some() {
         found.settings(&here, &there);
@@ -178,6 +182,14 @@ impl Assessment {
         if !follower.position.warnings.is_empty() {
             let cause = format!("the accounts or the policy at {name} differ");
             self.add("warnings", cause, follower.position.warnings.join("; "));
+        }
+    }
+
+    /// Only a report that has just arrived has the other site's level.
+    fn levels(&mut self, here: &Side<'_>, there: &Side<'_>) {
+        let (here, there) = ((here.name, here.report), (there.name, there.report));
+        if let Some(gap) = levels::gap(here, there).or_else(|| levels::gap(there, here)) {
+            self.add("levels", gap.cause, gap.remedy);
         }
     }
 
