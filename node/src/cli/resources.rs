@@ -97,7 +97,6 @@ pub(super) async fn apply(arguments: Apply) -> Result<(), CliError> {
     check(&request, policy.is_some())?;
     let node = Node::connect(&arguments.options).await?;
     Box::pin(only_retention::complete(&node, &mut request.documents)).await?;
-    let projects = policies::of_projects(&request.documents);
     let send = async |dry_run| {
         let applied = node
             .resources()

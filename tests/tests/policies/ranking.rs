@@ -1,7 +1,7 @@
 //! Expressions and versions in policies, retention by version and group, and the reasons of a preview.
 
 use roadstead_tests::cli::run_cli;
-use roadstead_tests::{Group, Registry, Repository, Setup};
+use roadstead_tests::{Registry, Repository, Setup};
 use serde_json::{Value, json};
 
 use super::scenario::{apply, cli, file, json, manifest, push, start, tags};

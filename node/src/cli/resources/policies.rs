@@ -19,7 +19,7 @@ pub(in crate::cli) struct Policies {
 }
 
 /// Returns the policy of each project whose document replaces it.
-pub(super) fn of_projects(documents: &[Document]) -> BTreeMap<String, Policy> {
+fn of_projects(documents: &[Document]) -> BTreeMap<String, Policy> {
     let resources = documents.iter().flat_map(|document| &document.resource);
     BTreeMap::from_iter(resources.filter_map(|resource| match &resource.spec {
         Some(Spec::Project(project)) => {
