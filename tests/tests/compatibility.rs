@@ -1,4 +1,5 @@
-//! Distribution's configurations, requests and cron jobs, and freeing space on demand.
+//! Distribution's configurations, requests and cron jobs, freeing space on demand, and the
+//! state that 0.7.0 stored.
 
 mod certificates;
 mod configuration;
@@ -7,6 +8,7 @@ mod exchanges;
 mod files;
 mod free_space;
 mod garbage_collect;
+mod level_7;
 mod mistakes;
 mod providers;
 mod requests;
