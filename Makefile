@@ -350,6 +350,7 @@ nightly-collect: ## Run the garbage collection and pressure suites
 
 nightly-upgrade: ## Upgrade from each earlier release, move between stores, and run the previous release's tests
 	$(MAKE) upgrade
+	$(MAKE) upgrade FROM=9ee76a43 ONLY=an_older_cluster
 	$(MAKE) upgrade FROM=0e92c7af ONLY=an_older_cluster
 	$(MAKE) upgrade FROM=5652213 ONLY=an_older_cluster
 	$(MAKE) upgrade FROM=f9f67f7 ONLY=an_older_cluster

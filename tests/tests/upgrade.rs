@@ -5,20 +5,23 @@ mod ber;
 #[path = "auth/domain_controller.rs"]
 #[expect(dead_code, reason = "the `auth` suite uses the rest")]
 mod domain_controller;
+mod fixture;
+#[path = "compatibility/level_7/scenario.rs"]
+mod scenario;
 mod sites;
 
 use std::path::PathBuf;
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::{env, fs, thread};
 
 use roadstead_tests::balancer::Balancer;
 use roadstead_tests::cli::{CliOutput, run_cli, run_cli_json};
 use roadstead_tests::client::Image;
+use roadstead_tests::fixture::digest;
 use roadstead_tests::release::{CURRENT_LEVEL, FLOOR, RELEASES, Release, bundle};
-use roadstead_tests::visitor::{Visitor, exchange};
+use roadstead_tests::visitor::exchange;
 use roadstead_tests::wait::{LONG, SetOnDrop, until};
-use roadstead_tests::{Client, Group, Registry, Setup, archive, fixture, process, release};
+use roadstead_tests::{Client, Group, Registry, Setup, archive, process, release};
 use serde_json::json;
 
 use self::domain_controller::{BASE, DomainController, dn};
@@ -32,10 +35,14 @@ const TOO_OLD: &str = "but this node supports only level";
 /// Makes a node of the previous release act like one of an older release.
 const LEVEL_LIMIT: &str = "REGISTRY_CLUSTER_FEATURELEVEL";
 
+/// A feature level at which this build does not serve.
+const OLDER_LEVEL: u64 = FLOOR - 1;
+
 /// The release that the tests upgrade from.
 fn origin() -> Release {
     let commit = env::var("ROADSTEAD_PREVIOUS_COMMIT").expect("`make upgrade` selects a release");
-    let release = RELEASES.into_iter().find(|it| it.commit == commit);
+    let mut releases = RELEASES.into_iter().chain([scenario::RELEASE]);
+    let release = releases.find(|it| it.commit == commit);
     release.expect("the commit is a release")
 }
 
@@ -114,9 +121,7 @@ impl Load {
                 repository
                     .delete_manifest(image.manifest.digest())
                     .expect(202);
-                repository
-                    .delete_blob(&fixture::digest(&image.config))
-                    .expect(202);
+                repository.delete_blob(&digest(&image.config)).expect(202);
             } else {
                 kept.push((seed, image));
             }
@@ -140,7 +145,7 @@ fn pull(client: &Client, seed: u64, image: &Image) {
         image.manifest.bytes()
     );
     for blob in image.layers.iter().chain([&image.config]) {
-        assert!(repository.get_blob(&fixture::digest(blob)).expect(200).body == *blob);
+        assert!(repository.get_blob(&digest(blob)).expect(200).body == *blob);
     }
 }
 
@@ -193,7 +198,7 @@ fn start_upgraded(node: &mut Registry) {
 
 #[test]
 fn an_older_cluster_serves_once_every_member_is_upgraded() {
-    let mut group = old_cluster(3);
+    let mut group = old_cluster(OLDER_LEVEL);
     let image = group.client(0).repository("load").push_image("1", 1);
     let last = group.name(2);
     start_upgraded(&mut group.nodes[0]);
@@ -211,7 +216,7 @@ fn an_older_cluster_serves_once_every_member_is_upgraded() {
 
 #[test]
 fn an_older_cluster_names_its_dead_member_and_the_way_out() {
-    let mut group = old_cluster(3);
+    let mut group = old_cluster(OLDER_LEVEL);
     let image = group.client(0).repository("load").push_image("1", 1);
     let (dead, name) = (group.id(2), group.name(2));
     group.nodes[2].kill();
@@ -243,13 +248,13 @@ fn an_older_cluster_names_its_dead_member_and_the_way_out() {
 }
 
 #[test]
-fn rolling_upgrade_and_rollback_from_level_3_fail_no_request() {
-    let mut group = old_cluster(3);
+fn rolling_upgrade_and_rollback_from_an_older_level_fail_no_request() {
+    let mut group = old_cluster(OLDER_LEVEL);
     for node in &mut group.nodes {
         node.variable(LEVEL_LIMIT, "");
         node.restart();
     }
-    assert_eq!(release::levels(&group.nodes[0]), [3, FLOOR]);
+    assert_eq!(release::levels(&group.nodes[0]), [OLDER_LEVEL, FLOOR]);
     let mut load = Load::on(&group);
     load.during(&mut group, |_| {});
     for (binary, supported) in [(CURRENT, CURRENT_LEVEL), (previous(), FLOOR)] {
@@ -351,7 +356,6 @@ fn the_previous_release_imports_bundles() {
     bundle::check_increments(&sender);
 }
 
-/// Sites upgrade at different times. Either one may run the rule.
 /// Starts an LDAP server with the user `erin`, and configures the registry's next start for it.
 fn start_ldap(registry: &mut Registry) -> DomainController {
     let domain = DomainController::start();
@@ -368,15 +372,6 @@ fn start_ldap(registry: &mut Registry) -> DomainController {
     domain
 }
 
-/// Saves a personal token of `erin` that outlasts the tests that read the fixture.
-fn write_ldap_token(registry: &Registry) {
-    let seconds = (876_000 * 3_600_u64).to_string();
-    let mut visitor = Visitor::of(registry);
-    visitor.sign_in("erin", release::PASSWORD).expect(303);
-    let file = registry.directory().join(release::LDAP_TOKEN);
-    fs::write(file, visitor.create_token(&seconds)).expect("the file is writable");
-}
-
 #[test]
 fn a_token_stays_tied_to_its_ldap_entry() {
     for release in RELEASES.into_iter().filter(|it| it.level >= 5) {
@@ -388,76 +383,6 @@ fn a_token_stays_tied_to_its_ldap_entry() {
         domain.set(&dn("erin"), "objectGUID", "second");
         exchange(&registry, "erin", &token).expect(401);
     }
-}
-
-#[test]
-fn the_upgrade_ends_the_tokens_of_users_who_have_left_the_htpasswd_file() {
-    let auth = "htpasswd: {realm: test, path: '{folder}/htpasswd'}";
-    let mut registry = Registry::prepare(Setup::default().with("auth", auth));
-    let (path, hash) = (
-        registry.directory().join("htpasswd"),
-        bcrypt::hash(release::PASSWORD, 4).unwrap(),
-    );
-    fs::write(&path, format!("stayer:{hash}\nleaver:{hash}\n")).unwrap();
-    registry.use_release(previous());
-    registry.run();
-    for name in ["stayer", "leaver"] {
-        let mut visitor = Visitor::of(&registry);
-        visitor.sign_in(name, release::PASSWORD).expect(303);
-        visitor.create_token("3600");
-    }
-    registry.stop();
-
-    fs::write(&path, format!("stayer:{hash}\n")).unwrap();
-    registry.use_release(CURRENT);
-    registry.run();
-    let count = |name| {
-        let user = run_cli_json(&registry, &["user", "show", name]);
-        user["tokens"].as_array().expect("a list").len()
-    };
-    until("the token is revoked", LONG, || {
-        (count("leaver") == 0).then_some(())
-    });
-    assert_eq!(count("stayer"), 1);
-}
-
-#[test]
-#[ignore = "rewrites the checked-in fixture"]
-fn write_fixture() {
-    let mut registry = origin().prepare();
-    registry.use_release(previous());
-    let has_ldap = origin().level >= 5;
-    if has_ldap {
-        start_ldap(&mut registry);
-    }
-    origin().populate(&mut registry);
-    if has_ldap {
-        write_ldap_token(&registry);
-    }
-    origin().check(&registry);
-    release::back_up(&registry);
-    if origin().has_archive() {
-        archive::wait_until_archived(&registry);
-    }
-    let state = run_cli_json(&registry, &["cluster", "hash"]);
-    // A clean shutdown would change the state after it was hashed.
-    registry.kill();
-    fs::write(
-        registry.directory().join("hash"),
-        state["hash"].as_str().unwrap(),
-    )
-    .unwrap();
-    let mut tar = Command::new("tar");
-    tar.arg("-czf").arg(origin().fixture());
-    // RocksDB's informational logs contain local paths.
-    tar.args(["--exclude=LOG*", "--owner=0", "--group=0", "--sort=name"]);
-    tar.args(origin().files());
-    assert!(
-        tar.current_dir(registry.directory())
-            .status()
-            .unwrap()
-            .success()
-    );
 }
 
 #[test]

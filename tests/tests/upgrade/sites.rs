@@ -1,11 +1,106 @@
-//! Replication between two sites while only one of them is upgraded.
+//! Rules and pairs between two sites that upgrade at different times.
 
-use roadstead_tests::cli::run_cli;
+use std::fs::File;
+
+use roadstead_tests::cli::{CliOutput, run_cli};
+use roadstead_tests::release::{CURRENT_LEVEL, FLOOR, PASSWORD, levels};
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, Setup};
 use serde_json::json;
 
+use super::scenario::{self, assert_pair_works, input, link, run};
 use super::{CURRENT, previous, raise};
+
+/// Returns an empty, stopped registry of the previous release that can be paired.
+pub(super) fn old_site(name: &str) -> Registry {
+    let mut site = scenario::prepare(scenario::setup(), name);
+    site.use_release(previous());
+    site
+}
+
+/// Pairs two running sites that [`link`] has connected, with `east` as the primary.
+pub(super) fn pair(east: &Registry, west: &Registry) {
+    let password = input(east, PASSWORD);
+    let operate = |line: &str| {
+        let mut command = east.bare_command();
+        command.args(line.split(' '));
+        command.env("ROADSTEAD_CONTEXTS", east.directory().join("contexts.json"));
+        command.stdin(File::open(&password).expect("the file exists"));
+        CliOutput::from(command.output().expect("the binary starts")).expect_exit(0);
+    };
+    for (name, site) in [("east", east), ("west", west)] {
+        let address = site.admin_address();
+        operate(&format!(
+            "login http://{address} --name {name} --username root --password-stdin"
+        ));
+    }
+    let urls = "--url http://east.invalid --with-url http://west.invalid";
+    operate(&format!("site pair --context east --with west {urls}"));
+}
+
+/// Starts a primary and its follower, both of the previous release.
+fn old_pair() -> [Registry; 2] {
+    let [mut east, mut west] = ["east", "west"].map(old_site);
+    link(&mut east, &mut west);
+    east.run();
+    west.run();
+    pair(&east, &west);
+    [east, west]
+}
+
+fn upgrade(site: &mut Registry) {
+    site.use_release(CURRENT);
+    site.restart();
+}
+
+#[test]
+fn a_pair_works_and_fails_over_while_one_site_is_upgraded() {
+    let [mut east, mut west] = old_pair();
+    upgrade(&mut west);
+    assert_pair_works(&east, &west, 1);
+    run(&east, "site status --check");
+    run(&west, "site promote");
+    assert_pair_works(&west, &east, 2);
+    run(&west, "site status --check");
+
+    // The new primary rolls back, and its follower is upgraded instead.
+    west.use_release(previous());
+    west.restart();
+    upgrade(&mut east);
+    assert_pair_works(&west, &east, 3);
+}
+
+#[test]
+fn a_pair_works_while_only_its_follower_has_raised_the_level() {
+    let [mut primary, mut follower] = old_pair();
+    upgrade(&mut primary);
+    upgrade(&mut follower);
+    assert_pair_works(&primary, &follower, 1);
+    raise(&follower).expect_exit(0);
+    assert_pair_works(&primary, &follower, 2);
+    raise(&primary).expect_exit(0);
+    assert_pair_works(&primary, &follower, 3);
+    for site in [&primary, &follower] {
+        assert_eq!(levels(site), [CURRENT_LEVEL; 2]);
+    }
+}
+
+/// A site refuses the accounts of a site at a higher level, and either one can become the primary.
+#[test]
+fn a_paired_site_refuses_to_raise_its_level_too_early() {
+    let assert_refuses = |site: &Registry| {
+        raise(site).expect_exit(7);
+        assert_eq!(levels(site)[0], FLOOR);
+    };
+    for first in [0, 1] {
+        let mut sites = old_pair();
+        upgrade(&mut sites[first]);
+        assert_refuses(&sites[first]);
+        upgrade(&mut sites[1 - first]);
+        let [primary, _follower] = &sites;
+        assert_refuses(primary);
+    }
+}
 
 #[test]
 fn deletions_travel_both_ways_while_one_site_is_upgraded() {
