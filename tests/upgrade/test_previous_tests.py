@@ -79,14 +79,14 @@ class Spellings(unittest.TestCase):
 
     def test_lines_and_lists_of_arguments_are_translated(self) -> None:
         for older, current in [
-            ('"delete user dev"', '"user delete dev"'),
-            ('["delete", "webhook", "ci"]', '["webhook", "delete", "ci"]'),
-            ('["robot revoke a", "robot revoke b"]', '["robot delete a", "robot delete b"]'),
-            ('["notifications", "status"]', '["webhook", "status"]'),
+            ('"cluster raise-feature-level 7"', '"cluster raise-feature-level 8"'),
+            ('["cluster", "raise-feature-level", "7"]', '["cluster", "raise-feature-level", "8"]'),
+            ('variable("ROADSTEAD_FEATURE_LEVEL", "6")', 'variable("ROADSTEAD_FEATURE_LEVEL", "7")'),
+            ('variable(LEVEL, "7")', 'variable(LEVEL, "8")'),
         ]:
             with self.subTest(older):
                 self.assertEqual(self.translate(older), current)
 
-    def test_other_uses_of_the_words_stay(self) -> None:
-        source = '.with("notifications", "allow: {}"), "user revoke mia", "delete app:gone", ["cluster", "status"]'
+    def test_other_uses_of_the_numbers_stay(self) -> None:
+        source = 'expect_exit(7), push_image("6", 7), ["cluster", "raise-feature-level", "9"]'
         self.assertEqual(self.translate(source), source)
