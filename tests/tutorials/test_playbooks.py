@@ -265,10 +265,8 @@ class Cluster(Deployment):
         self.on(PROXY1, "mkdir /etc/prometheus")
         self.sh(f"sed -i 's/#prometheus.example.com/{PROXY1}/' setup/inventory.yml")
         self.sh(f"{SITE} --diff", fails_with="its own version of config.yml, environment, htpasswd")
-        self.sh(f"{adopt.strip()} --diff -v", fails_with=f"{NODE3}/config.yml (cluster.admin.requireauth, tags.maxtags)")
-        # The previous release's `init` kept the local admin port open. The upgrade discards that.
-        self.sh("echo '  tags: {maxtags: 500}' >>setup/setup.yml")
-        self.sh(adopt, fails_with=f"{NODE3}/config.yml (cluster.admin.requireauth)")
+        self.sh(f"{adopt.strip()} --diff -v", fails_with=f"{NODE3}/config.yml (tags.maxtags)")
+        self.sh(f"echo '  tags: {{maxtags: 500}}' >>setup/setup.yml\n{adopt}")
         self.secrets.append(self.sh("cat setup/shared/secrets.key"))
 
     def upgrade_and_roll_back(self) -> None:
@@ -276,8 +274,7 @@ class Cluster(Deployment):
         previous, level = self.versions(NODE1), self.status(NODE1)["feature_level"]
         current = {self.sh("roadstead version")}
         self.assertNotEqual(previous, current)
-        first = f"{upgrade.strip()} -e roadstead_overwrite=config.yml,haproxy.cfg"
-        for command, versions in [(first, current), (upgrade.replace("=roadstead", "=previous"), previous), (upgrade, current)]:
+        for command, versions in [(upgrade, current), (upgrade.replace("=roadstead", "=previous"), previous), (upgrade, current)]:
             self.sh(command)
             self.assertEqual(self.versions(NODE1), versions)
         backups = [self.on(node, "find /var/backups -name '2*.backup' -size +0").split() for node in NODES]
@@ -375,7 +372,7 @@ class Cluster(Deployment):
         self.sh(f"{SITE} -e roadstead_overwrite=peer.pem")
 
     def refuse_a_late_rollback(self) -> None:
-        self.on(NODE1, "roadstead cluster raise-feature-level 7 --address 127.0.0.1:5055")
+        self.on(NODE1, "roadstead cluster raise-feature-level 8 --address 127.0.0.1:5055")
         self.sh(f"{SITE} -e roadstead_package=previous.deb -e roadstead_timeout=20", fails_with=f"{NODE1} did not become healthy")
         self.sh(SITE)
         self.assertEqual(self.versions(NODE1), {self.sh("roadstead version")})
