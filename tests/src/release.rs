@@ -44,7 +44,7 @@ pub struct Release {
 }
 
 /// Every release, oldest first.
-pub const RELEASES: [Release; 6] = [
+pub const RELEASES: [Release; 7] = [
     Release {
         commit: "ffbcb9b",
         level: 1,
@@ -68,6 +68,10 @@ pub const RELEASES: [Release; 6] = [
     Release {
         commit: "9ee76a43",
         level: 6,
+    },
+    Release {
+        commit: "81117fd2",
+        level: 7,
     },
 ];
 

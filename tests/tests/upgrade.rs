@@ -7,6 +7,7 @@ mod ber;
 mod domain_controller;
 mod fixture;
 #[path = "compatibility/level_7/scenario.rs"]
+#[expect(dead_code, reason = "the `compatibility` suite uses the rest")]
 mod scenario;
 mod sites;
 
@@ -41,8 +42,7 @@ const OLDER_LEVEL: u64 = FLOOR - 1;
 /// The release that the tests upgrade from.
 fn origin() -> Release {
     let commit = env::var("ROADSTEAD_PREVIOUS_COMMIT").expect("`make upgrade` selects a release");
-    let mut releases = RELEASES.into_iter().chain([scenario::RELEASE]);
-    let release = releases.find(|it| it.commit == commit);
+    let release = RELEASES.into_iter().find(|it| it.commit == commit);
     release.expect("the commit is a release")
 }
 

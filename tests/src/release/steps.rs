@@ -4,28 +4,15 @@ use std::fs;
 
 use serde_json::{Value, json};
 
+use crate::Registry;
 use crate::cli::{run_cli, run_cli_json};
-use crate::{Registry, process};
 
 pub(super) const SCANNER_SECRET: &str = "0123456789abcdef0123456789abcdef";
-
-/// Splits a command line. The binary of an earlier release gets the spelling that all of them know.
-fn arguments<'a>(registry: &Registry, line: &'a str) -> Vec<&'a str> {
-    let mut words = Vec::from_iter(line.split(' '));
-    if registry.binary() != process::binary() {
-        match words[..] {
-            ["image", "show", ..] => words[1] = "inspect",
-            ["user" | "group", "delete", ..] => words.swap(0, 1),
-            _ => {}
-        }
-    }
-    words
-}
 
 /// Runs a command whose arguments have no spaces, and returns its JSON output.
 #[track_caller]
 pub(super) fn cli(registry: &Registry, line: &str) -> Value {
-    run_cli_json(registry, &arguments(registry, line))
+    run_cli_json(registry, &Vec::from_iter(line.split(' ')))
 }
 
 /// Runs a command whose last argument is a file with `content`.
@@ -39,7 +26,7 @@ pub(super) fn run_with_file(registry: &Registry, line: &str, content: &str) {
 /// Asserts that a command prints all of `words`.
 #[track_caller]
 pub(super) fn expect_words(registry: &Registry, command: &str, words: &[&str]) {
-    let output = run_cli(registry, &arguments(registry, command)).expect_exit(0);
+    let output = run_cli(registry, &Vec::from_iter(command.split(' '))).expect_exit(0);
     let is_complete = words.iter().all(|word| output.stdout.contains(word));
     assert!(is_complete, "{command} lacks one of {words:?}: {output:?}");
 }
