@@ -68,7 +68,7 @@ declare -A needs=(
         install_python_clients install_npm:typescript,typescript,7.1.2"
     [integrations]="+test +distribution +venv slapd ldap-utils=ldapdelete 389-ds-base=ns-slapd
         docker.io=/usr/bin/docker npm install_rotel:0.0.1a15,python=3.13.16
-        install_npm:oidc-provider,oidc-provider,9.17.0"
+        install_npm:oidc-provider,oidc-provider,9.18.0"
     [keycloak]="+test +maven install_maven:keycloak,org.keycloak,keycloak-quarkus-dist,26.7.3,tar.gz"
     [active-directory]="require_mount +network +python samba-ad-dc=samba,samba-tool,winbindd
         samba-ad-provision=/usr/share/samba/setup/ad-schema ldap-utils=ldapmodify"

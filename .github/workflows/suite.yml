@@ -30,7 +30,7 @@ jobs:
           persist-credentials: false
       - run: .github/free-disk
       - id: restore
-        uses: actions/cache/restore@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
+        uses: actions/cache/restore@55cc8345863c7cc4c66a329aec7e433d2d1c52a9 # v6.1.0
         with:
           path: ${{ runner.temp }}/build
           key: build-${{ inputs.cache }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml', 'deploy/Dockerfile', 'deploy/cargo', 'deploy/tools.txt') }}
@@ -45,7 +45,7 @@ jobs:
           sudo chown -R "$(id -u)" "$RUNNER_TEMP/build"
           rm -f "$RUNNER_TEMP/build/clone"
       - if: steps.prepare.outcome == 'success'
-        uses: actions/cache/save@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
+        uses: actions/cache/save@55cc8345863c7cc4c66a329aec7e433d2d1c52a9 # v6.1.0
         with:
           path: ${{ runner.temp }}/build
           key: ${{ steps.restore.outputs.cache-primary-key }}

@@ -22,10 +22,10 @@ from kit.configuration import configuration, filesystem
 from kit.probes import responds
 from kit.processes import execute
 
-OLAREG = gotools.GoTool("github.com/olareg/olareg", "v0.1.2", "cmd/olareg", (1, 24))
-DISTRIBUTION3 = gotools.GoTool("github.com/distribution/distribution/v3", "v3.1.4", "cmd/registry", (1, 25))
+OLAREG = gotools.GoTool("github.com/olareg/olareg", "v0.3.0", "cmd/olareg", (1, 26))
+DISTRIBUTION3 = gotools.GoTool("github.com/distribution/distribution/v3", "v3.1.5", "cmd/registry", (1, 26))
 # Without build tags, this is the minimal build, which has no extensions.
-ZOT = gotools.GoTool("zotregistry.dev/zot/v2", "v2.1.23", "cmd/zot", (1, 27))
+ZOT = gotools.GoTool("zotregistry.dev/zot/v2", "v2.1.24", "cmd/zot", (1, 27))
 
 PORTS = range(7300, 7400)
 READY_WITHIN = 60

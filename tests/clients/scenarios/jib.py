@@ -7,7 +7,7 @@ import gotools
 
 TOOLS = ("mvn",)
 CANNOT = dict.fromkeys(content.SHAPES, "Jib pushes only what it builds")
-PLUGIN = "com.google.cloud.tools:jib-maven-plugin:3.5.2"
+PLUGIN = "com.google.cloud.tools:jib-maven-plugin:3.5.4"
 FORMATS = {"Docker": "application/vnd.docker.distribution.manifest.v2+json", "OCI": content.MANIFEST}
 
 POM = """<project>
