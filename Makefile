@@ -85,9 +85,11 @@ manual: ## Build the manual as a site with search in dist/manual, and check its 
 ##@ Checks
 
 test: export RUST_TEST_THREADS = $(THREADS)
-test: ## Run all tests except the slow suites (SUITE=name, ONLY=filter, OPT_LEVEL=0..3, THREADS=n)
+test: ## Run all tests except the slow suites (CRATE=name, SUITE=name, ONLY=filter, OPT_LEVEL=0..3, THREADS=n)
 	@deploy/setup test
-ifdef SUITE
+ifdef CRATE
+	tests/crate "$(CRATE)" $(ONLY)
+else ifdef SUITE
 	$(build_test)
 	$(suite) "$(SUITE)" $(ONLY)
 else
@@ -115,7 +117,7 @@ deploy-check: ## Lint the Helm chart, and test the Prometheus alerts and the man
 
 docs: ## Regenerate docs/reference from the code
 	@deploy/setup test
-	UPDATE_EXPECT=1 $(cargo_test) --lib -- cli::reference
+	UPDATE_EXPECT=1 $(cargo_test) --lib -- _matches_make_docs
 	UPDATE_EXPECT=1 $(suite) tidy grpc_reference
 
 lint: ## Lint Python, shell, workflows and playbooks with ruff, mypy, shellcheck, actionlint and ansible-lint
@@ -319,7 +321,8 @@ fuzz: ## Fuzz the parsers with seeded mutations (CASES=50000 per parser, SEED=n,
 		$(cargo_test) --lib -- fuzz_$(ONLY)
 
 # tests/fuzz/instrument adds coverage counters to these packages. All others are reused as compiled.
-instrumented := roadstead roadstead-cluster roadstead-fuzz roadstead-proto roadstead-storage coset granit-parser serde-saphyr
+instrumented := $(addprefix roadstead-,auth base bundle cluster config fuzz gate http maintenance proto storage) \
+	coset granit-parser serde-saphyr
 fuzz-guided: ## Fuzz the parsers with libFuzzer (SECONDS=60 per parser, JOBS, ONLY=names)
 	@deploy/setup build
 	RUSTC_WRAPPER="$(CURDIR)/tests/fuzz/instrument" $(cargo) build $(selection) --bin parsers \

@@ -1,6 +1,6 @@
 //! Records the location of a prebuilt RocksDB in the binaries that link it.
 //!
-//! `node` and `tests` use this script too, because link arguments apply to one package only.
+//! The crates that depend on this one use the script too, because link arguments apply to one package only.
 
 fn main() {
     println!("cargo::rerun-if-env-changed=ROCKSDB_LIB_DIR");

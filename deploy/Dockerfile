@@ -12,7 +12,7 @@ WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
-    cargo build --release --locked --bin roadstead && \
+    CARGO_BUILD_JOBS=$(deploy/build-jobs) cargo build --release --locked --bin roadstead && \
     install -D --strip target/release/roadstead /out/bin/roadstead
 
 FROM scratch AS prebuilt

@@ -4,9 +4,8 @@
 //! releases.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
-use std::io;
 use std::sync::Arc;
+use std::{fmt, io};
 
 use openraft::EntryPayload;
 use openraft::impls::leader_id_std;

@@ -64,7 +64,6 @@ use crate::clock::LeaderClock;
 use crate::conditions::Board;
 use crate::consensus::TypeConfig;
 use crate::error::{Error, OpenError};
-use crate::formation;
 use crate::identity::{FIRST_NODE, Identity};
 use crate::limits::{
     CLOSE_POLL_INTERVAL, CLOSE_TIME, ELECTION_MS_MAX, ELECTION_MS_MIN, ENTRIES_PER_PURGE,
@@ -74,11 +73,11 @@ use crate::network::calls::Calls;
 use crate::network::{LocalNode, Network, Server, ServerHandle, Tls};
 use crate::opaque::Opaque;
 use crate::request::Serials;
-use crate::rollback;
 use crate::store::Watch;
 use crate::store::log::LogFiles;
 use crate::store::machine::StateMachine;
 use crate::store::state::{Damage, StateStore};
+use crate::{formation, rollback};
 
 /// Directories in `cluster.datadir` for snapshots in transit and for temporary copies of the state.
 const SENDING: &str = "sending";

@@ -9,6 +9,8 @@
 //! Architecture invariants: this crate never handles blob content; only `consensus`, `store`,
 //! `network` and `handle` use openraft; only `store` uses RocksDB.
 
+#![warn(missing_debug_implementations, missing_docs)]
+
 pub mod conditions;
 pub mod image;
 pub mod metadata;
@@ -36,20 +38,24 @@ mod store;
 pub use clock::{milliseconds, unix_ms};
 pub use context::RequestContext;
 pub use error::{Error, Full, OpenError};
-pub use handle::{ArchiveProgress, BACKUP_FORMAT, Replay, Restore, StoreCheck, restore, salvage};
-pub use handle::{Cluster, MemberStatus, Members, Metadata, Options, Passed, Seen, Status, Timing};
-pub use identity::Identity;
-pub use metadata::resources;
-pub use metadata::scans;
-pub use metadata::{
-    FEATURE_LEVEL, activity, changes, deleted, events, garbage, in_use, policy, read, trash, usage,
+pub use handle::{
+    ArchiveProgress, BACKUP_FORMAT, Cluster, MemberStatus, Members, Metadata, Options, Passed,
+    Replay, Restore, Seen, Status, StoreCheck, Timing, restore, salvage,
 };
+pub use identity::Identity;
+pub use metadata::accounts::resources;
+pub use metadata::content::{activity, changes};
+pub use metadata::policies::{in_use, policy, scans, usage};
+pub use metadata::recovery::{deleted, trash};
+pub use metadata::state::read;
+pub use metadata::upkeep::garbage;
+pub use metadata::{FEATURE_LEVEL, events};
 pub use network::{Connection, Connector, Tls, TlsError, TlsFiles};
 #[doc(hidden)]
 pub use opaque::Opaque;
 pub use outcome::{CommandError, FromOutcome, expect as expect_outcome};
 pub use statistics::{LatencyObserver, Statistics};
 pub use store::directory::{create as create_directory, replace_file};
-#[cfg(any(test, fuzzing))]
+#[cfg(any(test, feature = "testing"))]
 #[doc(hidden)]
 pub use store::fuzzing;

@@ -3,13 +3,12 @@
 //! Contents are polled by path. Unlike inotify or modification times, this also detects
 //! Kubernetes' symlink swap and changes on network filesystems.
 
-use std::fmt;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
+use std::{fmt, thread};
 
 use arc_swap::ArcSwap;
 use roadstead_crash::bound;

@@ -23,8 +23,10 @@ pub use self::ranking::{Ranking, Rivals};
 use self::rules::Merged;
 pub use self::rules::{groups, keeps_tags, rule_for, rules_for_tag};
 use crate::image::graph::{Graph, Tagged};
-use crate::metadata::policy::Immutability;
-use crate::metadata::{Fault, View, activity, read};
+use crate::metadata::content::activity;
+use crate::metadata::policies::policy::Immutability;
+use crate::metadata::state::read;
+use crate::metadata::{Fault, View};
 
 /// The time of a plan.
 #[derive(Debug, Clone, Copy)]

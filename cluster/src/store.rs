@@ -15,7 +15,7 @@ use rocksdb::DB;
 use rocksdb::properties::LIVE_SST_FILES_SIZE;
 
 pub(crate) mod directory;
-#[cfg(any(test, fuzzing))]
+#[cfg(any(test, feature = "testing"))]
 #[doc(hidden)]
 pub mod fuzzing;
 pub(crate) mod log;

@@ -30,7 +30,7 @@ mod webhooks;
 use std::fmt::Debug;
 
 use prost::Message;
-use roadstead_cluster::metadata::view::Memory;
+use roadstead_cluster::metadata::state::view::Memory;
 use roadstead_cluster::metadata::{Transaction, apply};
 use roadstead_proto::rpc::metadata::Command;
 use roadstead_proto::rpc::metadata::command::Action;

@@ -25,21 +25,21 @@ mod universe;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
+use architecture::InvariantChecker;
 use expect_test::expect;
+use facts::Facts;
 use proptest::collection::vec;
 use proptest::prelude::{ProptestConfig, TestCaseError, prop_assert, prop_assert_eq, proptest};
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::{RngSeed, TestRunner, contextualize_config};
 use prost::Message;
-use roadstead_cluster::metadata::view::Memory;
-use roadstead_cluster::metadata::{Table, Transaction, View, apply, invariant};
+use roadstead_cluster::metadata::state::invariant;
+use roadstead_cluster::metadata::state::view::Memory;
+use roadstead_cluster::metadata::{Table, Transaction, View, apply};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{Command, RaiseFeatureLevel, Response};
 use roadstead_proto::rpc::state::Upload;
-
-use architecture::InvariantChecker;
-use facts::Facts;
 use scenario::Scenario;
 use steps::Step;
 

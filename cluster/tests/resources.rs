@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use roadstead_cluster::metadata::limits::RESOURCE_JOURNAL_LENGTH;
-use roadstead_cluster::metadata::view::Memory;
-use roadstead_cluster::metadata::{Transaction, apply, invariant};
+use roadstead_cluster::metadata::state::invariant;
+use roadstead_cluster::metadata::state::view::Memory;
+use roadstead_cluster::metadata::{Transaction, apply};
 use roadstead_cluster::resources::{self, Snapshot};
 use roadstead_cluster::{CommandError, expect_outcome, read};
 use roadstead_proto::rpc::metadata::command::Action;

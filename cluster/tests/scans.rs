@@ -6,8 +6,9 @@ mod verdicts;
 use std::collections::BTreeSet;
 
 use roadstead_cluster::metadata::limits::{ROWS_PER_SCAN, SCAN_RETRY_MIN_MS, SCANNER_SEEN_MS};
-use roadstead_cluster::metadata::view::Memory;
-use roadstead_cluster::metadata::{Table, Transaction, View, apply, invariant};
+use roadstead_cluster::metadata::state::invariant;
+use roadstead_cluster::metadata::state::view::Memory;
+use roadstead_cluster::metadata::{Table, Transaction, View, apply};
 use roadstead_cluster::scans::{self, Finding, Query, State};
 use roadstead_cluster::{CommandError, FromOutcome, expect_outcome};
 use roadstead_proto::rpc::metadata::change_in_use::{Bind, Change, Step};

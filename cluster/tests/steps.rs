@@ -4,10 +4,11 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 
 use roadstead_cluster::FEATURE_LEVEL;
-use roadstead_cluster::metadata::view::{Fault, Memory, Row};
-use roadstead_cluster::metadata::{
-    Table, Transaction, View, apply, garbage, invariant, step_bytes,
-};
+use roadstead_cluster::metadata::apply::step_bytes;
+use roadstead_cluster::metadata::state::invariant;
+use roadstead_cluster::metadata::state::view::{Fault, Memory, Row};
+use roadstead_cluster::metadata::upkeep::garbage;
+use roadstead_cluster::metadata::{Table, Transaction, View, apply};
 use roadstead_cluster::trash::{self, Cursor, Selection};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::response::Outcome;

@@ -1,10 +1,10 @@
-//! The `roadstead` binary. All of its logic is in this package's library.
+//! The `roadstead` binary. It joins the commands to the server; each feature is a crate beside it.
 
 use std::io::Write;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    let code = roadstead::cli::run(std::env::args_os());
+    let code = roadstead_cli::run(std::env::args_os().collect(), roadstead_server::run_node);
     // A closed terminal must not change the exit code.
     let _ = std::io::stdout().flush();
     // A normal exit destroys RocksDB's static objects, and crashes any thread that still uses or

@@ -1,6 +1,6 @@
 //! The error codes of the OCI distribution specification and of Distribution.
 //!
-//! `node/src/http/error.rs` maps errors to HTTP statuses.
+//! `node/http/src/response/error.rs` maps errors to HTTP statuses.
 
 use std::fmt;
 

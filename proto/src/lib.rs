@@ -6,8 +6,12 @@
 //! Architecture invariant: this crate performs no I/O, reads no clock, and does not depend on HTTP,
 //! Raft or an object store.
 
+#![warn(missing_debug_implementations, missing_docs)]
+
 pub mod digest;
 pub mod digest_tag;
+#[cfg(any(test, feature = "testing"))]
+pub mod fuzzing;
 pub mod glob;
 pub mod limits;
 pub mod media_type;

@@ -37,6 +37,8 @@
 //! with [`gcs`], [`azure`] and [`swift`], then the decorators [`middleware`], [`measured`] and
 //! `faulty`, which only tests use.
 
+#![warn(missing_debug_implementations, missing_docs)]
+
 pub mod action;
 pub mod azure;
 mod backoff;
@@ -50,6 +52,8 @@ pub mod error;
 pub mod faulty;
 pub mod filesystem;
 mod forward;
+#[cfg(any(test, feature = "testing"))]
+pub mod fuzzing;
 pub mod gcs;
 mod key_locks;
 pub mod limits;

@@ -18,6 +18,11 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::future::try_join_all;
 use futures::stream::{self, StreamExt, TryStreamExt};
+use roadstead_base::integrity::disk_space::Space;
+use roadstead_base::integrity::marker::StoreGuard;
+use roadstead_base::runtime::limits::{LOG_ENTRIES_KEPT, SNAPSHOT_AFTER_ENTRIES};
+use roadstead_base::telemetry::Metrics;
+use roadstead_base::testing;
 use roadstead_cluster::conditions::Board;
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::{FEATURE_LEVEL, Metadata, Options, garbage, read};
@@ -28,21 +33,17 @@ use roadstead_proto::rpc::metadata::{
 };
 use roadstead_proto::rpc::state::Owner;
 use roadstead_proto::{Algorithm, RepositoryName};
+use roadstead_registry::upload;
+use roadstead_registry::upload::{Chunk, Piece, Upload};
 use roadstead_storage::{BlobStore, Marker, Memory, ObjectKey};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 use uuid::Uuid;
 
-use crate::base::integrity::disk_space::Space;
-use crate::base::integrity::marker::StoreGuard;
-use crate::base::telemetry::Metrics;
-use crate::content::registry::upload::{self, Chunk, Piece, Upload};
-use crate::maintenance::gc::{Counts, Pass, Progress, Run, Throttle, Tools};
-use crate::server::bootstrap;
-use crate::server::limits::{LOG_ENTRIES_KEPT, SNAPSHOT_AFTER_ENTRIES};
+use crate::gc::{Counts, Pass, Progress, Run, Throttle, Tools};
 
-type BoxError = Box<dyn std::error::Error + Send + Sync>;
+pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Blobs per manifest: enough for blobs to dominate the metadata.
 const BLOBS_PER_MANIFEST: u64 = 100;
@@ -105,7 +106,7 @@ async fn propose(metadata: &Metadata, action: Action) -> Result<Outcome, BoxErro
 
 async fn seed(directory: &Path, live: u64) -> Result<(), BoxError> {
     let metadata = open(directory, SEEDED_PER_SNAPSHOT).await?;
-    bootstrap::join_or_bootstrap(&metadata, &Memory::new()).await?;
+    testing::start_node(&metadata, &Memory::new()).await;
     let began = Instant::now();
     stream::iter(0..live.div_ceil(BLOBS_PER_MANIFEST))
         .map(|number| seed_manifest(&metadata, number))
@@ -188,7 +189,7 @@ async fn collect(directory: &Path, batches: u64, dead: u64) -> Result<(), BoxErr
         incarnation: settings.incarnation,
     };
     store.write_marker(&marker).await?;
-    bootstrap::join_or_bootstrap(&metadata, store.as_ref()).await?;
+    testing::start_node(&metadata, store.as_ref()).await;
     let change = ChangeSettings {
         grace_ms: Some(GRACE_MS),
         reading_delay_ms: Some(0),

@@ -1,5 +1,6 @@
-//! Starts the benchmark in `among.rs`. That file is a module of the node, whose items are private.
+//! Starts the benchmark in `among.rs`. That file is a module of `roadstead-maintenance`, whose
+//! collector is private.
 
 fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-    roadstead::among::run()
+    roadstead_maintenance::among::run()
 }

@@ -14,7 +14,7 @@ from stage import Stage
 
 USER, PASSWORD = "alice", "correct-horse"
 MARKUP = "\"><img src=x onerror=alert(1)><script>alert(1)</script>" + "W" * 3000
-REPORTS = Path(__file__).resolve().parents[2] / "node/src/supply_chain/vulnerabilities/samples"
+REPORTS = Path(__file__).resolve().parents[2] / "node/gate/src/vulnerabilities/samples"
 SETTINGS = """\
   prefix: {prefix}
 auth: {{htpasswd: {{realm: test, path: htpasswd}}}}

@@ -35,7 +35,7 @@ class Manual(unittest.TestCase):
                 self.assertEqual(len(check_links(site)), problems, text)
 
     def test_troubleshooting_quotes_messages_of_the_source(self):
-        files = (REPOSITORY / "node/src").rglob("*.rs")
+        files = (REPOSITORY / "node").rglob("*.rs")
         source = "".join(file.read_text() for file in files if "tests" not in str(file.relative_to(REPOSITORY)))
         # Join continued string literals, and drop comments.
         source = re.sub(r"\\\n\s*|\n *//.*", "", source)

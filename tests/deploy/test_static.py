@@ -5,7 +5,7 @@ import json
 import re
 import unittest
 
-from harness import CHART, DEPLOY, HA_VALUES, REPOSITORY, helm, run
+from harness import CHART, DEPLOY, HA_VALUES, REPOSITORY, directory, helm, run
 from kit.processes import execute
 
 CLUSTER = "replicas=3,sharedVolume.existingClaim=blobs"
@@ -268,7 +268,7 @@ class Chart(unittest.TestCase):
         self.assertEqual(len(statefulsets), 1)
 
     def test_schema_accepts_whatever_the_binary_does(self):
-        source = (REPOSITORY / "node/src/config/policy_document.rs").read_text()
+        source = (REPOSITORY / "node/config/src/policy_document.rs").read_text()
         fields = re.findall(r"^    (\w+): ", re.search(r"struct Sections \{.*?^\}", source, re.M | re.S)[0], re.M)
         sections = [field.replace("_", "") for field in fields]
         self.assertIn("blocklist", sections)
@@ -342,6 +342,28 @@ class Units(unittest.TestCase):
         for name in ("second-site/roadstead-accounts", "roadstead-backup"):
             units = [DEPLOY / f"{name}.{kind}" for kind in ("service", "timer")]
             self.assertNotIn(units[0].stem, execute("systemd-analyze", "verify", *units).output)
+
+
+class BuildJobs(unittest.TestCase):
+    def test_jobs_fit_the_free_memory_the_control_group_and_the_cores(self):
+        gib = 1 << 30
+        for free, cgroup, limits, expected in [
+            (64, "0::/", {}, 8),
+            (8, "0::/", {}, 5),
+            (1, "0::/", {}, 1),
+            (64, "0::/", {"memory.max": 4 * gib}, 2),
+            (64, "0::/a/b", {"a/memory.max": 3 * gib, "a/b/memory.max": "max"}, 1),
+            (64, "2:cpu:/a\n1:memory:/a", {"memory/a/memory.limit_in_bytes": 4 * gib}, 2),
+        ]:
+            root = directory()
+            files = {"proc/meminfo": f"MemAvailable: {free << 20} kB", "proc/self/cgroup": cgroup}
+            files |= {f"sys/fs/cgroup/{name}": limit for name, limit in limits.items()}
+            for name, text in files.items():
+                (root / name).parent.mkdir(parents=True, exist_ok=True)
+                (root / name).write_text(f"{text}\n")
+            # `nproc` reports this variable as the number of cores.
+            jobs = execute("env", "OMP_NUM_THREADS=8", DEPLOY / "build-jobs", root).output
+            self.assertEqual(int(jobs), expected, files)
 
 
 class Alerts(unittest.TestCase):

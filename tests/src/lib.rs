@@ -7,6 +7,8 @@
 //! stops the processes that it started. Tests can therefore run in parallel, and none passes
 //! because of lucky timing.
 
+#![warn(missing_debug_implementations, missing_docs)]
+
 use std::any::Any;
 
 // Cargo.toml explains why these are dependencies of the library.

@@ -1,30 +1,10 @@
 //! The black-box suites of `make test`, in one binary so that they compile once and run
 //! concurrently.
 
-mod administration;
-mod answers;
-mod archive;
-mod auth;
-mod bad_input;
-mod cluster;
-mod compatibility;
-mod endpoints;
-mod events;
-mod filesystem;
-mod gate;
-mod lifecycle;
-mod migration;
-mod mirror;
-mod policies;
-mod projects;
-mod promotion;
-mod restore;
-mod s3;
-mod scanning;
-mod settings;
-mod signatures;
-mod store_move;
+mod access;
+mod exchange;
+mod operations;
+mod policy;
+mod registry;
+mod storage;
 mod tidy;
-mod transport;
-mod upkeep;
-mod web;

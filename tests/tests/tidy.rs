@@ -1,9 +1,10 @@
 //! Source checks that protect the design. Each rule is also tested against a seeded violation.
 
 mod crates;
+mod exports;
 mod forbidden;
 mod grpc_reference;
-mod layers;
+mod levels;
 mod links;
 mod source;
 mod suites;

@@ -22,7 +22,7 @@ use crate::clock::unix_ms;
 use crate::consensus::{Applied, Membership, Peer, SnapshotMeta, Vote, vote_of};
 use crate::error::{Error, OpenError};
 use crate::identity::{FORMAT, Identity};
-use crate::metadata::read;
+use crate::metadata::state::read;
 use crate::network::{TempSnapshot, received, sent};
 use crate::store::log::LogStore;
 use crate::store::machine::StateMachine;

@@ -16,7 +16,8 @@ use super::Metadata;
 use super::group::Leader;
 use crate::consensus::Peer;
 use crate::limits::DESCRIBE_TIME;
-use crate::metadata::{Fault, read};
+use crate::metadata::Fault;
+use crate::metadata::state::read;
 use crate::mutex::lock;
 
 /// The cluster as one node sees it.

@@ -3,12 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use openraft::Instant as _;
 use openraft::async_runtime::watch::{Watch, WatchReceiver, WatchSender};
 use openraft::metrics::RaftServerMetrics;
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::alias::WatchReceiverOf;
-use openraft::{OptionalSend, OptionalSync, ServerState};
+use openraft::{Instant as _, OptionalSend, OptionalSync, ServerState};
 use tokio::time::sleep;
 use tonic::Status;
 

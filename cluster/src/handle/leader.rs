@@ -19,7 +19,7 @@ use super::{Metadata, StateRaft, stopped};
 use crate::clock::unix_ms;
 use crate::consensus::{Peer, Proposal, TypeConfig};
 use crate::error::Error;
-use crate::metadata::read;
+use crate::metadata::state::read;
 use crate::network::calls;
 use crate::outcome::CommandError;
 

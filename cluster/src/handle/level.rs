@@ -9,7 +9,8 @@ use roadstead_proto::rpc::state::Member;
 use super::Metadata;
 use crate::conditions::node_name;
 use crate::error::Error;
-use crate::metadata::{View, level, read};
+use crate::metadata::state::read;
+use crate::metadata::{View, level};
 use crate::network::calls;
 use crate::{formation, outcome};
 

@@ -23,7 +23,8 @@ use crate::conditions::node_name;
 use crate::consensus::Peer;
 use crate::error::{Error, with_source};
 use crate::limits::{CHANGE_TIME, DESCRIBE_TIME, PROMOTED_LAG_MAX, RETRY_AFTER, TRANSFER_TIME};
-use crate::metadata::{Fault, read};
+use crate::metadata::Fault;
+use crate::metadata::state::read;
 use crate::network::calls;
 
 impl Metadata {

@@ -17,7 +17,7 @@ use crate::error::Error;
 use crate::limits::{
     COMMAND_BYTES_MAX, LIGHT_REMOVALS_MAX, RETRY_AFTER, STEP_PAUSE_FACTOR, STEP_PAUSE_MAX,
 };
-use crate::metadata::command_level;
+use crate::metadata::apply::command_level;
 use crate::metadata::level;
 use crate::outcome::{self, CommandError, FromOutcome};
 

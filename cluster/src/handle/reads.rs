@@ -22,7 +22,8 @@ use super::{Metadata, passed, stopped};
 use crate::context::Span;
 use crate::error::Error;
 use crate::limits::{READ_INDEX_TIMEOUT, REQUEST_TIMEOUT, RETRY_AFTER, SLOW_QUORUM_WAIT};
-use crate::metadata::{Fault, View, read};
+use crate::metadata::state::read;
+use crate::metadata::{Fault, View};
 use crate::mutex::lock;
 
 /// The result of a read that may have fallen back to local state.

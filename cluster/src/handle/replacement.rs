@@ -12,7 +12,7 @@ use tonic::Status;
 
 use super::Metadata;
 use super::group::Leader;
-use crate::metadata::read;
+use crate::metadata::state::read;
 use crate::network::calls;
 
 impl Metadata {

@@ -11,8 +11,9 @@ use roadstead_proto::rpc::state::Settings;
 
 use super::{Metadata, SCRATCH, SENDING, backup};
 use crate::consensus::{SnapshotMeta, entry_of};
-use crate::metadata::carry::Amendment;
-use crate::metadata::{Fault, View, read};
+use crate::metadata::recovery::carry::Amendment;
+use crate::metadata::state::read;
+use crate::metadata::{Fault, View};
 use crate::network::{TempSnapshot, received};
 use crate::store::machine::StateMachine;
 

@@ -7,10 +7,12 @@ use arc_swap::ArcSwap;
 
 use super::Metadata;
 use crate::error::Error;
-use crate::metadata::resources::{self, Snapshot};
-use crate::metadata::review::Withheld;
-use crate::metadata::view::ViewExt;
-use crate::metadata::{carry, keys, read};
+use crate::metadata::accounts::resources;
+use crate::metadata::accounts::resources::Snapshot;
+use crate::metadata::recovery::carry;
+use crate::metadata::recovery::review::Withheld;
+use crate::metadata::state::view::ViewExt;
+use crate::metadata::state::{keys, read};
 use crate::mutex::lock;
 
 #[derive(Debug, Default)]

@@ -10,7 +10,7 @@ use crate::error::{Error, OpenError, with_source};
 use crate::formation;
 use crate::identity::FIRST_NODE;
 use crate::limits::REQUEST_TIMEOUT;
-use crate::metadata::read;
+use crate::metadata::state::read;
 
 impl Metadata {
     /// Initializes a new cluster with this node as its only voter, starts an election if this node

@@ -4,8 +4,10 @@ use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{Refusal, Removal};
 
 use super::graph::Graph;
-use crate::metadata::view::ViewExt;
-use crate::metadata::{Fault, View, immutability, keys};
+use crate::metadata::policies::immutability;
+use crate::metadata::state::keys;
+use crate::metadata::state::view::ViewExt;
+use crate::metadata::{Fault, View};
 
 /// What the deletion of one image removes.
 #[derive(Debug, Clone, Default)]

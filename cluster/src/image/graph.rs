@@ -11,8 +11,9 @@ use roadstead_proto::rpc::state::Activity;
 
 use super::{Deletion, Holds, Image};
 use crate::limits::REMOVALS_PER_TAG_MAX;
-use crate::metadata::view::{ViewExt, for_each};
-use crate::metadata::{Fault, View, keys};
+use crate::metadata::state::keys;
+use crate::metadata::state::view::{ViewExt, for_each};
+use crate::metadata::{Fault, View};
 use crate::retention::Expiry;
 
 /// The position of a digest in [`Graph::nodes`].

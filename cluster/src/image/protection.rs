@@ -7,10 +7,14 @@ use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::rpc::state::{Activity, InUseImage};
 
 use crate::limits::IMAGE_PARTS_MAX;
+use crate::metadata::content::activity;
 use crate::metadata::limits::ROWS_PER_SCAN;
-use crate::metadata::retention::attached_to;
-use crate::metadata::view::ViewExt;
-use crate::metadata::{Fault, View, activity, in_use, keys, read, trash};
+use crate::metadata::policies::in_use;
+use crate::metadata::policies::retention::attached_to;
+use crate::metadata::recovery::trash;
+use crate::metadata::state::view::ViewExt;
+use crate::metadata::state::{keys, read};
+use crate::metadata::{Fault, View};
 
 /// Returns whether a manifest was restored less than one trash period ago.
 pub(super) fn is_restored<V: View + ?Sized>(view: &V, activity: &Activity) -> Result<bool, Fault> {

@@ -1,22 +1,29 @@
 //! User accounts: browser sessions and personal tokens. The state bounds their size and number;
 //! the node checks secrets and expiry.
 
+pub mod imported;
+pub(super) mod last_use;
+pub mod pushes;
+pub mod resources;
+pub(super) mod robot;
+pub(super) mod signing_key;
+
 use prost::Message;
 use roadstead_proto::rpc::metadata::change_account::{Change, RecordCheck, SignIn};
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{ChangeAccount, Response};
 use roadstead_proto::rpc::state::{Account, AdminCall, Counter};
 
-use super::level;
+use super::apply::refusal::{done, refuse};
 use super::limits::{
     ACCOUNT_CHANGE_BYTES_MAX, ACCOUNT_SESSIONS_MAX, ACCOUNT_TOKENS_MAX, ACCOUNTS_MAX,
 };
-use super::moment::Moment;
-use super::read::Page;
-use super::refusal::{done, refuse};
-use super::transaction::Transaction;
-use super::view::{Fault, View, ViewExt};
-use super::{events, keys, read};
+use super::state::moment::Moment;
+use super::state::read::Page;
+use super::state::transaction::Transaction;
+use super::state::view::{Fault, View, ViewExt};
+use super::state::{keys, read};
+use super::{events, level};
 
 const SIGN_IN: &str = "SignIn";
 const SIGN_OUT: &str = "SignOut";

@@ -1,20 +1,28 @@
 //! The entry point of the state machine, which dispatches each command to its handler.
 
+pub(crate) mod command_level;
+pub(super) mod membership;
+pub(super) mod refusal;
+mod request;
+pub mod step_bytes;
+
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{Command, Response};
 use roadstead_proto::rpc::state::Clock;
 
-use super::moment::Moment;
-use super::refusal::refuse;
-use super::scans::commands as scans;
-use super::transaction::Transaction;
-use super::view::{Fault, View, ViewExt};
-use super::{
-    accounts, activity, blob, collection, command_level, deletion, events, forced, import, in_use,
-    keys, level, manifest, membership, pair, policy, read, repository, request, retention, robot,
-    signing_key, trash, upload, usage,
-};
+use self::refusal::refuse;
+use super::accounts::{robot, signing_key};
+use super::content::{activity, blob, deletion, import, manifest, repository, upload};
+use super::policies::scans::commands as scans;
+use super::policies::{in_use, policy, retention, usage};
+use super::recovery::trash;
+use super::state::moment::Moment;
+use super::state::transaction::Transaction;
+use super::state::view::{Fault, View, ViewExt};
+use super::state::{keys, read};
+use super::upkeep::{collection, forced};
+use super::{accounts, events, level, pair};
 
 /// Applies one command. The outcome depends only on the state and the command.
 ///
@@ -127,7 +135,7 @@ fn dispatch<V: View + ?Sized>(
         Action::ContinueDeletion(step) => deletion::resume(transaction, moment, step),
         Action::DeleteTag(delete) => manifest::delete_tag(transaction, moment, delete),
         Action::DeleteRepository(delete) => repository::delete(transaction, moment, delete),
-        Action::SetDescription(set) => super::description::set(transaction, moment, set),
+        Action::SetDescription(set) => super::content::description::set(transaction, moment, set),
 
         Action::Condemn(condemn) => collection::condemn(transaction, moment, condemn),
         Action::ForceCondemn(force) => forced::condemn(transaction, moment, force),
@@ -142,15 +150,23 @@ fn dispatch<V: View + ?Sized>(
         Action::RotateRobot(rotate) => robot::rotate(transaction, rotate),
         Action::RevokeRobot(revoke) => robot::revoke(transaction, revoke),
         Action::PublishSigningKey(publish) => signing_key::publish(transaction, publish),
-        Action::RecordUse(used) => super::last_use::record(transaction, moment, used),
-        Action::ChangeAccount(change) if super::pushes::is_revocation(transaction, change)? => {
-            Ok(super::pushes::revoke(transaction, moment, &change.user))
+        Action::RecordUse(used) => super::accounts::last_use::record(transaction, moment, used),
+        Action::ChangeAccount(change)
+            if super::accounts::pushes::is_revocation(transaction, change)? =>
+        {
+            Ok(super::accounts::pushes::revoke(
+                transaction,
+                moment,
+                &change.user,
+            ))
         }
         Action::ChangeAccount(change) => accounts::change(transaction, change),
         Action::ChangeResources(change) => {
-            super::resources::change::apply(transaction, moment, change)
+            super::accounts::resources::change::apply(transaction, moment, change)
         }
-        Action::CopyAccounts(copy) => super::resources::export::apply(transaction, moment, copy),
+        Action::CopyAccounts(copy) => {
+            super::accounts::resources::export::apply(transaction, moment, copy)
+        }
         Action::ChangePair(change) => pair::change(transaction, moment, change),
 
         Action::OpenCursor(open) => events::open_cursor(transaction, &open.name),
@@ -158,8 +174,8 @@ fn dispatch<V: View + ?Sized>(
         Action::AdvanceCursors(batch) => events::advance_cursors(transaction, &batch.cursors),
         Action::RecordComparison(record) => events::record_comparison(transaction, record),
         Action::DeleteCursor(delete) => events::delete_cursor(transaction, &delete.name),
-        Action::RecordDeliveries(record) => super::deliveries::record(transaction, record),
-        Action::RecordNotice(notice) => super::notices::record(transaction, notice),
+        Action::RecordDeliveries(record) => super::events::deliveries::record(transaction, record),
+        Action::RecordNotice(notice) => super::events::notices::record(transaction, notice),
         Action::TrimEvents(trim) => events::trim(transaction, trim),
         Action::EvictEvents(evict) => events::evict(transaction, evict),
         Action::RecordAdminCall(call) => Ok(events::record_admin_call(transaction, call)),
@@ -168,7 +184,9 @@ fn dispatch<V: View + ?Sized>(
         Action::AdvanceImport(advance) => import::advance(transaction, advance),
         Action::ImportEntries(batch) => import::entries(transaction, moment, batch),
         Action::ReleaseImported(release) => import::release(transaction, moment, release),
-        Action::ChangeMove(change) => super::store_move::change(transaction, moment, change),
+        Action::ChangeMove(change) => {
+            super::upkeep::store_move::change(transaction, moment, change)
+        }
 
         Action::LeaseScan(request) => scans::lease(transaction, moment, request),
         Action::RenewScan(renew) => scans::renew(transaction, moment, renew),
@@ -176,21 +194,23 @@ fn dispatch<V: View + ?Sized>(
         Action::RequestScans(request) => scans::request(transaction, moment, request),
 
         Action::SetPolicy(document) => policy::set(transaction, moment, document),
-        Action::RecordSighting(sighting) => super::sightings::record(transaction, sighting),
+        Action::RecordSighting(sighting) => {
+            super::content::sightings::record(transaction, sighting)
+        }
         Action::RecordRefusal(record) => manifest::record_refusal(transaction, record),
-        Action::RecordPush(push) => super::pushes::record(transaction, moment, push),
+        Action::RecordPush(push) => super::accounts::pushes::record(transaction, moment, push),
         Action::RecordPulls(pulls) => activity::record_pulls(transaction, moment, pulls),
-        Action::RecordTraffic(batch) => super::traffic::record(transaction, batch),
-        Action::RecordSizes(sizes) => super::traffic::sizes::record(transaction, sizes),
+        Action::RecordTraffic(batch) => super::policies::traffic::record(transaction, batch),
+        Action::RecordSizes(sizes) => super::policies::traffic::sizes::record(transaction, sizes),
         Action::ApplyRetention(plan) => retention::apply(transaction, moment, plan),
         Action::BackfillUsage(_) => usage::backfill::step(transaction),
         Action::RestoreTrash(items) => trash::restore::apply(transaction, moment, items),
         Action::PurgeTrash(items) => trash::destroy::purge(transaction, moment, items),
         Action::ExpireTrash(expire) => trash::destroy::expire(transaction, moment, expire),
         Action::RenewTrash(items) => trash::renew::apply(transaction, moment, items),
-        Action::AcceptRestore(_) => Ok(super::carry::accept_review(transaction)),
+        Action::AcceptRestore(_) => Ok(super::recovery::carry::accept_review(transaction)),
         Action::DeleteLastBlob(delete) => blob::delete_last(transaction, moment, delete),
-        Action::RecordScrub(progress) => Ok(super::scrub::record(transaction, progress)),
+        Action::RecordScrub(progress) => Ok(super::upkeep::scrub::record(transaction, progress)),
         Action::ChangeInUse(change) => in_use::change(transaction, moment, change),
     }
 }

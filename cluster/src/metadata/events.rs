@@ -4,6 +4,10 @@
 //! Trimming removes a prefix of the log, and passes a cursor only to enforce the size limit. From
 //! feature level 3, eviction enforces that limit instead, and leaves gaps.
 
+pub mod deliveries;
+pub mod notices;
+pub mod project_events;
+
 use prost::Message;
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{
@@ -12,16 +16,16 @@ use roadstead_proto::rpc::metadata::{
 use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::rpc::state::{AdminCall, Caller, Counter, Cursor, Event, Presence};
 
-use super::deleted;
-use super::keys::{self, Prefix, Table};
+use self::project_events::Indexer;
+use super::apply::refusal::{done, refuse};
 use super::level;
 use super::limits::{CURSORS_MAX, EVENTS_PER_TRIM};
-use super::moment::Moment;
-use super::project_events::{self, Indexer};
-use super::read;
-use super::refusal::{done, refuse};
-use super::transaction::Transaction;
-use super::view::{Fault, View, ViewExt};
+use super::recovery::deleted;
+use super::state::keys::{Prefix, Table};
+use super::state::moment::Moment;
+use super::state::transaction::Transaction;
+use super::state::view::{Fault, View, ViewExt};
+use super::state::{keys, read};
 
 /// The log contains the events after `trimmed`, up to and including `last`, except evicted ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -304,7 +308,7 @@ pub(super) fn delete_cursor<V: View + ?Sized>(
     name: &str,
 ) -> Result<Response, Fault> {
     transaction.delete(&keys::cursor(name));
-    super::deliveries::delete(transaction, name)?;
+    deliveries::delete(transaction, name)?;
     Ok(done())
 }
 

@@ -21,13 +21,15 @@ use roadstead_proto::rpc::sites::{ChangePair, News, Pair, Position, Role, queued
 
 pub use self::departures::refusal;
 pub use self::terms::lacks_revocations;
+use super::accounts::resources::export::last_applied;
+use super::apply::refusal::{done, refuse};
+use super::content::activity;
 use super::limits::PAIR_REPORT_MS;
-use super::moment::Moment;
-use super::refusal::{done, refuse};
-use super::resources::export::last_applied;
-use super::transaction::Transaction;
-use super::view::{Fault, View, ViewExt};
-use super::{activity, keys, policy};
+use super::policies::policy;
+use super::state::keys;
+use super::state::moment::Moment;
+use super::state::transaction::Transaction;
+use super::state::view::{Fault, View, ViewExt};
 
 /// The user who applies what the other site sends.
 pub const USER: &str = "system:site";

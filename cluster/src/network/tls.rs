@@ -4,13 +4,12 @@
 //! cluster (see `local`). The files are reloaded when they change, so certificates can be renewed
 //! without a restart. Existing connections keep their original certificates.
 
-use std::fmt;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{fmt, io};
 
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt, stream};

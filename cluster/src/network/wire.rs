@@ -4,16 +4,14 @@
 use std::io;
 
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest, VoteResponse};
-use roadstead_proto::rpc::peer;
 use roadstead_proto::rpc::peer::append_response::Result as Appended;
+use roadstead_proto::rpc::{peer, raft};
 
 use crate::consensus::{
-    Applied, Entry, TypeConfig, Vote, applied_message, applied_of, decode_log_id, encode_log_id,
-    entry_message, entry_of, vote_message, vote_of,
+    Applied, Entry, LogId, SnapshotMeta, TypeConfig, Vote, applied_message, applied_of,
+    decode_log_id, encode_log_id, entry_message, entry_of, vote_message, vote_of,
 };
-use crate::consensus::{LogId, SnapshotMeta};
 use crate::identity::FORMAT;
-use roadstead_proto::rpc::raft;
 
 fn missing(what: &str) -> io::Error {
     let message = format!("the peer message has no {what}");

@@ -5,10 +5,13 @@ use roadstead_proto::rpc::state::Event;
 use roadstead_proto::rpc::state::event::Kind;
 
 use super::{Ranking, groups, is_pinned, push_time};
+use crate::metadata::accounts::resources;
 use crate::metadata::limits::ROWS_PER_SCAN;
-use crate::metadata::retention::attached_to;
-use crate::metadata::view::ViewExt;
-use crate::metadata::{Fault, View, events, keys, policy, resources};
+use crate::metadata::policies::policy;
+use crate::metadata::policies::retention::attached_to;
+use crate::metadata::state::keys;
+use crate::metadata::state::view::ViewExt;
+use crate::metadata::{Fault, View, events};
 use crate::unix_ms;
 
 /// The user to whom removals by retention are attributed.

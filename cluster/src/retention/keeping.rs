@@ -10,7 +10,7 @@ use super::ranking::Ranking;
 use super::rules::Merged;
 use super::{Facts, Now};
 use crate::image::graph::{Graph, Tagged};
-use crate::metadata::policy::Immutability;
+use crate::metadata::policies::policy::Immutability;
 
 /// Why a tag stays.
 #[derive(Debug, Clone, PartialEq, Eq)]

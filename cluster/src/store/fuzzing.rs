@@ -10,6 +10,7 @@ use std::fs;
 use std::path::Path;
 
 use crc_fast::{CrcAlgorithm, checksum};
+use roadstead_fuzzing::Parser;
 
 use super::torn;
 
@@ -28,8 +29,22 @@ const BIT_FLIP: u8 = 3;
 /// The rest of the input is the log itself.
 const RAW: u8 = 4;
 
+roadstead_fuzzing::parsers! {
+    fuzz_torn_logs: LOGS,
+}
+
+const LOGS: Parser = Parser {
+    seeds,
+    check: |input| {
+        check(
+            tempfile::tempdir().expect("a temporary directory").path(),
+            input,
+        )
+    },
+};
+
 /// Returns an input for each kind of fault.
-pub fn seeds() -> Vec<Vec<u8>> {
+fn seeds() -> Vec<Vec<u8>> {
     let writes = [200, 0, 1, 0, 130, 2, 0, 3, 3];
     let faults = [TRUNCATION, LOST_SECTORS, LOST_WRITE, BIT_FLIP];
     let described = faults.map(|fault| [&[fault, 0, 4, 0, 1][..], &writes].concat());
@@ -46,7 +61,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
 
 /// Repairs a log in the empty `directory` and asserts what must survive. Returns whether the input
 /// is well-formed.
-pub fn check(directory: &Path, input: &[u8]) -> bool {
+fn check(directory: &Path, input: &[u8]) -> bool {
     let (fault, position, extent, writes) = match input {
         [RAW, log @ ..] => {
             repair(directory, log);
@@ -172,7 +187,7 @@ impl Log {
 }
 
 #[test]
-fn fuzz_torn_logs() {
+fn each_fault_is_repaired_at_many_positions() {
     for mut seed in seeds() {
         for position in (0..140).step_by(7) {
             seed[2] = position;

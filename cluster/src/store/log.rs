@@ -5,12 +5,11 @@
 //! appends, truncations and purges share that write-ahead log, which orders them.
 
 use std::fmt::Debug;
-use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::path::Path;
 use std::sync::{Arc, Mutex, Weak};
-use std::thread;
 use std::time::Instant;
+use std::{io, thread};
 
 use bytes::Bytes;
 use openraft::storage::{IOFlushed, RaftLogStorage};

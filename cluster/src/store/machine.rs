@@ -23,8 +23,9 @@ use super::transfers::Transfers;
 use crate::clock::unix_ms;
 use crate::consensus::{Applied, Entry, LogId, Proposal, SnapshotMeta, TypeConfig};
 use crate::limits::{BATCH_BYTES_MAX, BATCH_ENTRIES_MAX};
-use crate::metadata::transaction::Changes;
-use crate::metadata::{Fault, Transaction, View, apply, keys, read};
+use crate::metadata::state::transaction::Changes;
+use crate::metadata::state::{keys, read};
+use crate::metadata::{Fault, Transaction, View, apply};
 use crate::statistics::Recorder;
 
 /// The state machine that openraft drives.

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use super::row_cache::RowCache;
 use crate::limits::{MEMO_ROW_BYTES_MAX, MEMO_ROWS_MAX, MEMO_WINDOW_ROWS_MAX};
-use crate::metadata::view::Row;
+use crate::metadata::state::view::Row;
 use crate::metadata::{Fault, Table, View};
 
 /// For each prefix, the last scan from its start and the last one from a later key.
@@ -110,7 +110,7 @@ impl View for Memo<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::view::Memory;
+    use crate::metadata::state::view::Memory;
 
     /// Returns each key as its row, and counts the reads.
     #[derive(Default)]

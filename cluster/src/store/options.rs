@@ -12,7 +12,7 @@ use crate::limits::{
     TAGS_BLOCK_BYTES, VERIFYING_CACHE_BYTES, VERIFYING_FILES_MAX, WRITE_AHEAD_BYTES,
 };
 use crate::metadata::Table;
-use crate::metadata::keys::{FilterPrefix, first_parts};
+use crate::metadata::state::keys::{FilterPrefix, first_parts};
 
 /// RocksDB's default column family. It is empty, but it is opened with the same options as the
 /// others: RocksDB preallocates the write-ahead log based on the largest write buffer, and the

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use crate::limits::CACHED_ROWS_MAX;
 use crate::metadata::Table;
-use crate::metadata::transaction::Changes;
+use crate::metadata::state::transaction::Changes;
 
 /// An encoded row, or `None` if it is absent.
 type Found = Option<Vec<u8>>;

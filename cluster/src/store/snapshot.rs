@@ -5,10 +5,9 @@
 //! and renamed, and it is renamed again before its files are deleted. Only the newest snapshot is
 //! kept, and openraft never purges the log beyond it.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
+use std::{fs, io};
 
 use openraft::Snapshot;
 use roadstead_crash::{Point, point};

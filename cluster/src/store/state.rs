@@ -7,12 +7,10 @@
 mod damage;
 mod views;
 
-use std::fmt;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::{fmt, fs, io};
 
 use openraft::StoredMembership;
 use roadstead_proto::digest::{Algorithm, Digest, Hasher};
@@ -28,7 +26,7 @@ use super::row_cache::RowCache;
 use super::{Database, Watch, database_error, directory, options, torn};
 use crate::consensus::{Applied, Membership, decode_applied, encode_applied};
 use crate::limits::{COMPACTION_BYTES_MAX, MEMO_BYTES_MAX, STATE_MEMTABLES_BYTES};
-use crate::metadata::transaction::Changes;
+use crate::metadata::state::transaction::Changes;
 use crate::metadata::{Fault, Table};
 use crate::mutex::lock;
 

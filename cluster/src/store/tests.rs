@@ -21,9 +21,10 @@ use super::state::StateStore;
 use super::transfers::Transfers;
 use crate::consensus::{Applied, Entry, Proposal, TypeConfig, Vote, decode_log_id};
 use crate::identity::Identity;
-use crate::metadata::transaction::Changes;
-use crate::metadata::view::Memory;
-use crate::metadata::{Table, View, keys};
+use crate::metadata::state::keys;
+use crate::metadata::state::transaction::Changes;
+use crate::metadata::state::view::Memory;
+use crate::metadata::{Table, View};
 
 mod bounds;
 mod damage;

@@ -5,7 +5,8 @@
 //! wait for transfers, unless the log uses too much disk, because a receiver may stall for a long
 //! time.
 
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 use tokio::sync::{RwLock, RwLockReadGuard};
 

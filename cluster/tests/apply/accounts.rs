@@ -1,7 +1,8 @@
 //! Browser sessions and personal tokens.
 
-use roadstead_cluster::metadata::view::ViewExt;
-use roadstead_cluster::metadata::{accounts, invariant, keys, limits};
+use roadstead_cluster::metadata::state::view::ViewExt;
+use roadstead_cluster::metadata::state::{invariant, keys};
+use roadstead_cluster::metadata::{accounts, limits};
 use roadstead_proto::rpc::metadata::change_account::{
     Change, CreateToken, Delete, RecordCheck, RevokeAll, SignIn,
 };

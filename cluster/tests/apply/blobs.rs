@@ -1,7 +1,7 @@
 //! Mounting, deleting and renewing stored blobs, and marking them as damaged.
 
 use expect_test::expect;
-use roadstead_cluster::metadata::keys;
+use roadstead_cluster::metadata::state::keys;
 use roadstead_proto::rpc::state::{Deletion, Repository};
 
 use super::machine::{Machine, check};

@@ -1,7 +1,8 @@
 //! Robot accounts and signing keys.
 
 use expect_test::expect;
-use roadstead_cluster::metadata::{Transaction, apply, keys, limits, read};
+use roadstead_cluster::metadata::state::{keys, read};
+use roadstead_cluster::metadata::{Transaction, apply, limits};
 use roadstead_proto::rpc::metadata::CreateRobot;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::state::Counter;

@@ -1,7 +1,8 @@
 //! The collector's paginated queries: page size, start key, time bound and continuation.
 
 use prost::Message;
-use roadstead_cluster::metadata::garbage::{self, Backlog, DueLink, Page, Waiting};
+use roadstead_cluster::metadata::upkeep::garbage;
+use roadstead_cluster::metadata::upkeep::garbage::{Backlog, DueLink, Page, Waiting};
 use roadstead_cluster::metadata::{Fault, Table};
 use roadstead_proto::rpc::metadata::{ManifestName, UploadName};
 use roadstead_proto::rpc::state::{Presence, object};

@@ -1,6 +1,7 @@
 //! Imports that race with clients, garbage collection and each other.
 
-use roadstead_cluster::metadata::{garbage, invariant, read};
+use roadstead_cluster::metadata::state::{invariant, read};
+use roadstead_cluster::metadata::upkeep::garbage;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::import_entry::Kind;
 use roadstead_proto::rpc::metadata::response::Outcome;

@@ -4,9 +4,10 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use expect_test::Expect;
-use roadstead_cluster::metadata::keys::{Key, Table};
-use roadstead_cluster::metadata::view::{Fault, Memory, Row, View};
-use roadstead_cluster::metadata::{Transaction, apply, invariant};
+use roadstead_cluster::metadata::state::invariant;
+use roadstead_cluster::metadata::state::keys::{Key, Table};
+use roadstead_cluster::metadata::state::view::{Fault, Memory, Row, View};
+use roadstead_cluster::metadata::{Transaction, apply};
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{Command, Response};
 

@@ -1,6 +1,7 @@
 //! Manifests that the cache or replication stored.
 
-use roadstead_cluster::metadata::{events, invariant, read};
+use roadstead_cluster::metadata::events;
+use roadstead_cluster::metadata::state::{invariant, read};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{Command, DeleteManifest, PutManifest};
 use roadstead_proto::rpc::state::trash_record::Cause;

@@ -1,8 +1,8 @@
 //! Queries of the state. Content that is being deleted reads as absent, and listings are paginated.
 
-use roadstead_cluster::metadata::keys;
 use roadstead_cluster::metadata::limits::TAGS_PER_DELETION_STEP;
-use roadstead_cluster::metadata::view::ViewExt;
+use roadstead_cluster::metadata::state::keys;
+use roadstead_cluster::metadata::state::view::ViewExt;
 use roadstead_cluster::read::{self, Page};
 use roadstead_proto::rpc::state::Tag;
 

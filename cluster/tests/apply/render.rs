@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use prost::Message;
-use roadstead_cluster::metadata::{Table, View, keys};
+use roadstead_cluster::metadata::state::keys;
+use roadstead_cluster::metadata::{Table, View};
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{Refusal, Response};
 use roadstead_proto::rpc::state::{self, object};

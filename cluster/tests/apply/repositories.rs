@@ -1,12 +1,12 @@
 //! Deleting a whole repository, in bounded steps: tags, then manifests, then links.
 
 use expect_test::expect;
-use roadstead_cluster::metadata::keys;
 use roadstead_cluster::metadata::limits::{
     CONTENTS_PER_DELETION_STEP, LINKS_PER_DELETION_STEP, MANIFESTS_PER_DELETION_STEP,
     TAGS_PER_DELETION_STEP,
 };
-use roadstead_cluster::metadata::view::ViewExt;
+use roadstead_cluster::metadata::state::keys;
+use roadstead_cluster::metadata::state::view::ViewExt;
 use roadstead_cluster::read;
 
 use super::machine::{Machine, check};

@@ -1,8 +1,8 @@
 //! Request deduplication: a request is executed at most once, however often it is proposed.
 
 use expect_test::expect;
-use roadstead_cluster::metadata::keys;
-use roadstead_cluster::metadata::view::ViewExt;
+use roadstead_cluster::metadata::state::keys;
+use roadstead_cluster::metadata::state::view::ViewExt;
 
 use super::machine::{Machine, check};
 

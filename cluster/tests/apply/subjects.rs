@@ -2,8 +2,8 @@
 //! the referrer from the `unheld` queue until the subject is deleted.
 
 use expect_test::expect;
-use roadstead_cluster::metadata::garbage;
 use roadstead_cluster::metadata::limits::{REFERRERS_PER_DELETION_STEP, TAGS_PER_DELETION_STEP};
+use roadstead_cluster::metadata::upkeep::garbage;
 
 use super::machine::{Machine, check};
 use super::render;

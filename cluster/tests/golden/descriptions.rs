@@ -1,8 +1,9 @@
 //! The command, response and rows of repository descriptions.
 
 use expect_test::expect;
-use roadstead_cluster::metadata::view::Memory;
-use roadstead_cluster::metadata::{Table, Transaction, View, apply, invariant};
+use roadstead_cluster::metadata::state::invariant;
+use roadstead_cluster::metadata::state::view::Memory;
+use roadstead_cluster::metadata::{Table, Transaction, View, apply};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{self as rpc, Command};
 

@@ -1,8 +1,9 @@
 //! The commands and rows of a second site.
 
 use expect_test::expect;
-use roadstead_cluster::metadata::view::Memory;
-use roadstead_cluster::metadata::{accounts, invariant};
+use roadstead_cluster::metadata::accounts;
+use roadstead_cluster::metadata::state::invariant;
+use roadstead_cluster::metadata::state::view::Memory;
 use roadstead_cluster::resources::export;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{FoundCluster, RecordComparison};

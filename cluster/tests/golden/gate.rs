@@ -2,8 +2,10 @@
 
 use expect_test::expect;
 use prost::Message;
-use roadstead_cluster::metadata::view::Memory;
-use roadstead_cluster::metadata::{Table, Transaction, View, apply, keys, sightings};
+use roadstead_cluster::metadata::content::sightings;
+use roadstead_cluster::metadata::state::keys;
+use roadstead_cluster::metadata::state::view::Memory;
+use roadstead_cluster::metadata::{Table, Transaction, View, apply};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{self as rpc, Command};

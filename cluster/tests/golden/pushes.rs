@@ -2,7 +2,7 @@
 
 use expect_test::expect;
 use roadstead_cluster::metadata::limits::FINISHING_MS;
-use roadstead_cluster::metadata::view::Memory;
+use roadstead_cluster::metadata::state::view::Memory;
 use roadstead_cluster::metadata::{Table, Transaction, View, apply};
 use roadstead_proto::rpc::metadata::change_account::{Change, RevokeAll};
 use roadstead_proto::rpc::metadata::command::Action;

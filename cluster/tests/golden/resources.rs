@@ -1,7 +1,8 @@
 //! The command and the rows of replicated resources.
 
 use expect_test::expect;
-use roadstead_cluster::metadata::{Table, View, invariant};
+use roadstead_cluster::metadata::state::invariant;
+use roadstead_cluster::metadata::{Table, View};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{self as rpc};
 use roadstead_proto::rpc::policy::{Policy, Quota};

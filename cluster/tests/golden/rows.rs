@@ -4,7 +4,8 @@ use std::fmt::Debug;
 
 use expect_test::expect;
 use prost::Message;
-use roadstead_cluster::metadata::{Key, Table, keys};
+use roadstead_cluster::metadata::state::keys;
+use roadstead_cluster::metadata::{Key, Table};
 use roadstead_proto::rpc::metadata::import_entry::Kind as EntryKind;
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{Deletion, Response};

@@ -1,7 +1,7 @@
 //! The commands, responses and rows of scanning.
 
 use expect_test::expect;
-use roadstead_cluster::metadata::view::Memory;
+use roadstead_cluster::metadata::state::view::Memory;
 use roadstead_cluster::metadata::{Table, Transaction, View, apply};
 use roadstead_cluster::scans::{Details, Finding, encode};
 use roadstead_proto::rpc::metadata::command::Action;

@@ -2,8 +2,9 @@
 
 use expect_test::expect;
 use roadstead_cluster::garbage;
-use roadstead_cluster::metadata::store_move::{self, Location};
-use roadstead_cluster::metadata::view::Memory;
+use roadstead_cluster::metadata::state::view::Memory;
+use roadstead_cluster::metadata::upkeep::store_move;
+use roadstead_cluster::metadata::upkeep::store_move::Location;
 use roadstead_cluster::metadata::{Transaction, apply};
 use roadstead_proto::rpc::metadata::change_move::{
     Abort, Change, Copied, End, Pace, Restore, Start, Switch,

@@ -6,8 +6,9 @@ use expect_test::expect;
 use roadstead_cluster::metadata::limits::{
     TRAFFIC_ACCOUNTS_MAX, TRAFFIC_DAYS, TRAFFIC_ENTRIES_MAX,
 };
-use roadstead_cluster::metadata::traffic::{self, OTHER_ACCOUNTS, sizes};
-use roadstead_cluster::metadata::view::Memory;
+use roadstead_cluster::metadata::policies::traffic;
+use roadstead_cluster::metadata::policies::traffic::{OTHER_ACCOUNTS, sizes};
+use roadstead_cluster::metadata::state::view::Memory;
 use roadstead_cluster::metadata::{Reach, Table, View};
 use roadstead_proto::rpc::metadata::FoundCluster;
 use roadstead_proto::rpc::metadata::command::Action;

@@ -1,7 +1,7 @@
 //! The commands and rows of notices and deliveries, and the resources with the keys of a setting.
 
 use expect_test::expect;
-use roadstead_cluster::metadata::view::Memory;
+use roadstead_cluster::metadata::state::view::Memory;
 use roadstead_cluster::metadata::{Table, Transaction, View, apply};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{self as rpc, Command};

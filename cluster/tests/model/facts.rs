@@ -4,8 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::{TestCaseError, prop_assert_eq};
-use roadstead_cluster::metadata::keys::{self, Prefix};
-use roadstead_cluster::metadata::view::ViewExt;
+use roadstead_cluster::metadata::state::keys;
+use roadstead_cluster::metadata::state::keys::Prefix;
+use roadstead_cluster::metadata::state::view::ViewExt;
 use roadstead_cluster::metadata::{Table, View};
 use roadstead_cluster::read;
 use roadstead_proto::rpc::state::{self, object};

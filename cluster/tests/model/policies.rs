@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::any;
 use proptest::test_runner::TestRunner;
-use roadstead_cluster::metadata::invariant;
-use roadstead_cluster::metadata::view::Memory;
+use roadstead_cluster::metadata::state::invariant;
+use roadstead_cluster::metadata::state::view::Memory;
 use roadstead_cluster::{policy, read, retention, usage};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::response::Outcome;

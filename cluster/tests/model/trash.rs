@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::any;
 use proptest::test_runner::TestRunner;
-use roadstead_cluster::metadata::view::{Memory, ViewExt};
-use roadstead_cluster::metadata::{invariant, keys};
+use roadstead_cluster::metadata::state::view::{Memory, ViewExt};
+use roadstead_cluster::metadata::state::{invariant, keys};
 use roadstead_cluster::trash::{self, Cursor, Selection};
 use roadstead_cluster::{image, policy, read, retention};
 use roadstead_proto::rpc::metadata::change_in_use::{self, Change};

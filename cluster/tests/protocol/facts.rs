@@ -1,8 +1,9 @@
 //! The facts that the model's actors and properties need, read from the real rows.
 
-use roadstead_cluster::metadata::keys::Prefix;
-use roadstead_cluster::metadata::view::{Memory, ViewExt};
-use roadstead_cluster::metadata::{Table, View, invariant, keys};
+use roadstead_cluster::metadata::state::keys::Prefix;
+use roadstead_cluster::metadata::state::view::{Memory, ViewExt};
+use roadstead_cluster::metadata::state::{invariant, keys};
+use roadstead_cluster::metadata::{Table, View};
 use roadstead_proto::rpc::state::{self, object};
 
 use super::universe::{

@@ -9,8 +9,9 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
 
-use roadstead_cluster::metadata::view::{Memory, ViewExt};
-use roadstead_cluster::metadata::{Transaction, apply, keys};
+use roadstead_cluster::metadata::state::keys;
+use roadstead_cluster::metadata::state::view::{Memory, ViewExt};
+use roadstead_cluster::metadata::{Transaction, apply};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{self as rpc, FoundCluster};

@@ -1,7 +1,8 @@
 //! Seeded bugs. Each must violate a property, which shows that a passing check is meaningful.
 
-use roadstead_cluster::metadata::view::{Memory, ViewExt};
-use roadstead_cluster::metadata::{Transaction, keys};
+use roadstead_cluster::metadata::Transaction;
+use roadstead_cluster::metadata::state::keys;
+use roadstead_cluster::metadata::state::view::{Memory, ViewExt};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{ClaimUpload, Condemn, ReleaseUpload};
 use roadstead_proto::rpc::state::{Object, Reclaimed, object};

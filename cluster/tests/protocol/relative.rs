@@ -7,8 +7,9 @@
 //! compare times with the current time. Nothing else in the rows is changed.
 
 use prost::Message;
-use roadstead_cluster::metadata::view::{Memory, ViewExt};
-use roadstead_cluster::metadata::{Table, View, keys};
+use roadstead_cluster::metadata::state::keys;
+use roadstead_cluster::metadata::state::view::{Memory, ViewExt};
+use roadstead_cluster::metadata::{Table, View};
 use roadstead_proto::rpc::state::{Clock, Committed, Link, Manifest, Object, Upload, object};
 
 use super::universe::{NOW_MS, READING_DELAY, TICK_MS};

@@ -4,6 +4,8 @@
 //! OpenSSL and Go: a certificate that is itself trusted, and a version 1 client certificate that a
 //! trusted CA issued directly.
 
+#![warn(missing_debug_implementations, missing_docs)]
+
 mod certificate;
 mod client;
 mod domain;

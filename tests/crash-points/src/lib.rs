@@ -13,6 +13,8 @@
 //! Crash points do not inject errors; use `roadstead_storage::Faulty` for that. At a point, the
 //! process either continues unaffected or dies.
 
+#![warn(missing_debug_implementations, missing_docs)]
+
 /// Declares the points and their names, so that none can be misspelled and a test can iterate over
 /// all.
 macro_rules! points {

@@ -1,157 +1,91 @@
-//! The direction of dependencies between crates, according to `cargo metadata`.
+//! The rules for crates that Cargo does not enforce: their size, and who may use which library.
 
-use std::process::Command;
+use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use super::source::{File, assert_none, files};
 
-use super::source::{assert_none, root};
+/// The compiler's memory and the time of a rebuild grow with a crate.
+const LINES_MAX: usize = 25_000;
 
-/// Each package, with the workspace packages that it may depend on.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 10] = [
-    ("roadstead-crash", &[]),
-    ("roadstead-fuzz", &["roadstead"]),
-    ("roadstead-malloc", &[]),
-    ("roadstead-proto", &["roadstead-sha256"]),
-    ("roadstead-sha256", &[]),
-    ("roadstead-tls", &[]),
+/// External libraries, with the only manifests that may name them.
+const OWNERS: [(&str, &[&str]); 4] = [
     (
-        "roadstead-storage",
-        &["roadstead-proto", "roadstead-crash", "roadstead-tls"],
+        "actix-web",
+        &["node/http/Cargo.toml", "node/web/Cargo.toml"],
     ),
-    (
-        "roadstead-cluster",
-        &["roadstead-proto", "roadstead-crash", "roadstead-tls"],
-    ),
-    (
-        "roadstead",
-        &[
-            "roadstead-crash",
-            "roadstead-malloc",
-            "roadstead-tls",
-            "roadstead-proto",
-            "roadstead-storage",
-            "roadstead-cluster",
-        ],
-    ),
-    (
-        "roadstead-tests",
-        &[
-            "roadstead-crash",
-            "roadstead-proto",
-            "roadstead-storage",
-            "roadstead-cluster",
-        ],
-    ),
+    ("aws-sdk-s3", &["storage/Cargo.toml"]),
+    ("openraft", &["cluster/Cargo.toml"]),
+    ("rocksdb", &["cluster/Cargo.toml"]),
 ];
 
-/// External libraries, with the only packages that may depend on them.
-const OWNERS: [(&str, &[&str]); 3] = [
-    ("openraft", &["roadstead-cluster"]),
-    ("rocksdb", &["roadstead-cluster"]),
-    ("actix-web", &["roadstead"]),
-];
-
-/// Returns the violations of the dependency rules.
-fn dependency_violations(metadata: &Value) -> Vec<String> {
+fn foreign_libraries(files: &[File]) -> Vec<String> {
     let mut violations = Vec::new();
-    let none = Vec::new();
-    let packages = metadata["packages"].as_array().unwrap_or(&none);
-    if packages.len() != ALLOWED_DEPENDENCIES.len() {
-        violations.push(format!(
-            "{} packages, and {} are known",
-            packages.len(),
-            ALLOWED_DEPENDENCIES.len()
-        ));
-    }
-    for package in packages {
-        let name = package["name"].as_str().unwrap_or_default();
-        let Some((_, allowed)) = ALLOWED_DEPENDENCIES
-            .iter()
-            .find(|(known, _)| *known == name)
-        else {
-            violations.push(format!(
-                "{name} is a new package: list its allowed dependencies"
-            ));
-            continue;
-        };
-        for dependency in package["dependencies"].as_array().unwrap_or(&none) {
-            let dependency = dependency["name"].as_str().unwrap_or_default();
-            let is_own = dependency.starts_with("roadstead");
-            if is_own && !allowed.contains(&dependency) {
-                violations.push(format!("{name} must not depend on {dependency}"));
-            }
-            let owners = OWNERS.iter().find(|(library, _)| *library == dependency);
-            if owners.is_some_and(|(_, owners)| !owners.contains(&name)) {
-                violations.push(format!("{name} must not depend on {dependency}"));
+    for file in files
+        .iter()
+        .filter(|file| file.path.ends_with("/Cargo.toml"))
+    {
+        for (library, owners) in OWNERS {
+            let mut keys = file
+                .text
+                .lines()
+                .filter_map(|line| line.split(['.', ' ']).next());
+            if keys.any(|key| key == library) && !owners.contains(&file.path.as_str()) {
+                violations.push(format!("{} must not depend on {library}", file.path));
             }
         }
     }
     violations
 }
 
-#[test]
-fn packages_have_only_allowed_dependencies() {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let output = Command::new(cargo)
-        .args([
-            "metadata",
-            "--no-deps",
-            "--offline",
-            "--format-version",
-            "1",
-        ])
-        .current_dir(root())
-        .output()
-        .expect("cargo is there");
-    assert!(output.status.success(), "{output:?}");
-    assert_none(dependency_violations(
-        &serde_json::from_slice(&output.stdout).expect("metadata is JSON"),
-    ));
+fn oversized(files: &[File]) -> Vec<String> {
+    let mut sizes = BTreeMap::<_, usize>::new();
+    for file in files.iter().filter(|file| file.is_rust()) {
+        if let Some(name) = file.feature_crate() {
+            *sizes.entry(name).or_default() += file.text.lines().count();
+        }
+    }
+    let large = sizes.into_iter().filter(|(_, lines)| *lines > LINES_MAX);
+    Vec::from_iter(large.map(|(name, lines)| format!("node/{name} has {lines} lines; split it")))
 }
 
 #[test]
-fn forbidden_dependencies_are_detected() {
-    let package = |name: &str, dependencies: &[&str]| {
-        let dependencies: Vec<_> = dependencies
-            .iter()
-            .map(|name| json!({ "name": name }))
-            .collect();
-        json!({ "name": name, "dependencies": dependencies })
-    };
-    let with = |storage: &[&str], proto: &[&str]| {
-        json!({ "packages": [
-            package("roadstead-crash", &[]),
-            package("roadstead-fuzz", &["roadstead"]),
-            package("roadstead-malloc", &[]),
-            package("roadstead-proto", proto),
-            package("roadstead-sha256", &[]),
-            package("roadstead-tls", &[]),
-            package("roadstead-storage", storage),
-            package("roadstead-cluster", &["roadstead-proto", "openraft", "rocksdb"]),
-            package("roadstead", &["roadstead-storage", "roadstead-cluster", "actix-web"]),
-            package("roadstead-tests", &["roadstead-proto", "reqwest"]),
-        ]})
-    };
-    assert!(dependency_violations(&with(&["roadstead-proto", "tokio"], &["serde"])).is_empty());
-    for (storage, proto, expected) in [
-        (
-            &["roadstead-cluster"][..],
-            &[][..],
-            "roadstead-storage must not depend on roadstead-cluster",
-        ),
-        (
-            &["openraft"],
-            &[],
-            "roadstead-storage must not depend on openraft",
-        ),
-        (
-            &[],
-            &["roadstead-storage"],
-            "roadstead-proto must not depend on roadstead-storage",
-        ),
-    ] {
-        assert_eq!(dependency_violations(&with(storage, proto)), [expected]);
+fn each_technology_stays_in_its_crates() {
+    assert_none(foreign_libraries(&files()));
+    let manifest = |path| File::seeded(path, "[dependencies]\nopenraft.workspace = true\n");
+    let found = foreign_libraries(&["cluster/Cargo.toml", "storage/Cargo.toml"].map(manifest));
+    assert_eq!(found, ["storage/Cargo.toml must not depend on openraft"]);
+}
+
+#[test]
+fn no_feature_crate_is_too_large() {
+    assert_none(oversized(&files()));
+    let full = |path| File::seeded(path, &"\n".repeat(LINES_MAX));
+    let paths = ["node/a/src/lib.rs", "node/b/src/lib.rs", "node/b/src/c.rs"];
+    assert_eq!(
+        oversized(&paths.map(full)),
+        ["node/b has 50000 lines; split it"]
+    );
+}
+
+#[test]
+fn every_feature_crate_is_described() {
+    let files = files();
+    let architecture = files.iter().find(|file| file.path == "ARCHITECTURE.md");
+    let table = &architecture.expect("the page exists").text;
+    for root in files
+        .iter()
+        .filter(|file| file.path.ends_with("/src/lib.rs"))
+    {
+        if let Some(name) = root.feature_crate() {
+            assert!(
+                root.text.starts_with("//! "),
+                "{} has no opening comment",
+                root.path
+            );
+            assert!(
+                table.contains(&format!("\n| `{name}` |")),
+                "ARCHITECTURE.md omits {name}"
+            );
+        }
     }
-    let more = json!({ "packages": [package("roadstead-extra", &[])] });
-    assert_eq!(dependency_violations(&more).len(), 2);
 }

@@ -1,6 +1,6 @@
 //! Names that production code must not use: impure operations in `apply`, and unbounded queues.
 
-use super::source::{File, assert_none, files, lines_with};
+use super::source::{File, assert_none, files, lines_with, tokens};
 
 /// Returns whether a path is `base.rs` or is under the directory `base/`.
 fn is_in_module(path: &str, base: &str) -> bool {
@@ -139,4 +139,18 @@ fn forbidden_names_are_detected_in_production_code_only() {
 #[test]
 fn moved_directories_are_detected() {
     assert_eq!(bans(&[]).len(), BANS.len());
+}
+
+#[test]
+fn gc_workers_do_not_import_each_other() {
+    let (files, workers) = (files(), ["scanner", "deleter", "sweeper"]);
+    for worker in workers {
+        let path = format!("node/maintenance/src/gc/{worker}.rs");
+        let file = files.iter().find(|file| file.path == path);
+        let code = file.expect("the worker's module exists").production();
+        let mut imported = tokens(&code);
+        // `Pass` contains all three workers.
+        imported.retain(|name| *name == "Pass" || *name != worker && workers.contains(name));
+        assert!(imported.is_empty(), "{path} imports {imported:?}");
+    }
 }

@@ -77,6 +77,11 @@ impl File {
         self.path.ends_with(".rs")
     }
 
+    /// Returns the name of the directory in `node` that contains the file.
+    pub(super) fn feature_crate(&self) -> Option<&str> {
+        Some(self.path.strip_prefix("node/")?.split_once('/')?.0)
+    }
+
     /// Returns whether the file contains only test code, judging by its path.
     pub(super) fn is_test(&self) -> bool {
         let path = &self.path;
@@ -84,6 +89,7 @@ impl File {
             || path.contains("/tests/")
             || path.ends_with("/tests.rs")
             || path.ends_with("/fuzzing.rs")
+            || path.contains("/testing")
             || path.contains("/contract/")
             || path.ends_with("/contract.rs")
     }
@@ -100,6 +106,18 @@ impl File {
         }
         without_tests(&self.code())
     }
+}
+
+/// Splits code into identifiers and single punctuation characters.
+pub(super) fn tokens(code: &str) -> Vec<&str> {
+    let is_separator = |c: char| !c.is_alphanumeric() && c != '_';
+    code.split_inclusive(is_separator)
+        .flat_map(|part| {
+            let word = part.trim_end_matches(is_separator);
+            [word, part[word.len()..].trim()]
+        })
+        .filter(|token| !token.is_empty())
+        .collect()
 }
 
 /// Returns the numbers of the lines in which `word` occurs as a whole word.

@@ -2,20 +2,30 @@
 
 use super::source::{File, assert_none, files};
 
+/// Finds the test files that no module of their test binary declares.
 fn undeclared(files: &[File]) -> Vec<String> {
     let mut violations = Vec::new();
-    for directory in ["cluster/tests/", "tests/tests/"] {
-        let (roots, suites): (Vec<_>, Vec<_>) = files
+    for file in files.iter().filter(|file| file.is_rust()) {
+        let is_test = ["cluster/tests/", "tests/tests/"]
             .iter()
-            .filter_map(|it| Some((it.path.strip_prefix(directory)?.strip_suffix(".rs")?, it)))
-            .filter(|(name, _)| !name.contains('/'))
-            .partition(|(name, _)| name.ends_with("_suites"));
-        for (name, File { path, .. }) in suites {
-            let declaration = format!("mod {name};");
-            let mut lines = roots.iter().flat_map(|(_, root)| root.text.lines());
-            if !lines.any(|line| line == declaration) {
-                violations.push(format!("{path}: declare it in {directory}*_suites.rs"));
-            }
+            .any(|root| file.path.starts_with(root));
+        let Some((directory, name)) = file.path.rsplit_once('/') else {
+            continue;
+        };
+        if !is_test || name.ends_with("_suites.rs") {
+            continue;
+        }
+        let declaration = format!("mod {};", name.trim_end_matches(".rs"));
+        let is_parent = |other: &&File| match other.path.strip_prefix(directory) {
+            Some(rest) => rest == ".rs" || rest.ends_with("_suites.rs"),
+            None => false,
+        };
+        let mut lines = files
+            .iter()
+            .filter(is_parent)
+            .flat_map(|parent| parent.text.lines());
+        if !lines.any(|line| line.ends_with(&declaration) && !line.starts_with("//")) {
+            violations.push(format!("{}: add `{declaration}` to its parent", file.path));
         }
     }
     violations
@@ -50,10 +60,10 @@ fn every_suite_is_in_a_test_binary() {
 fn undeclared_suites_are_detected() {
     let found = undeclared(&[
         File::seeded("tests/tests/node_suites.rs", "mod a;\n// mod b;\n"),
-        File::seeded("tests/tests/a.rs", ""),
+        File::seeded("tests/tests/a.rs", "pub(crate) mod inner;"),
         File::seeded("tests/tests/a/inner.rs", ""),
         File::seeded("tests/tests/b.rs", ""),
     ]);
-    let expected = "tests/tests/b.rs: declare it in tests/tests/*_suites.rs";
+    let expected = "tests/tests/b.rs: add `mod b;` to its parent";
     assert_eq!(found, [expected]);
 }

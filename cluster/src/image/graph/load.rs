@@ -9,10 +9,13 @@ use roadstead_proto::rpc::state::Tag;
 use super::{Graph, Id, Tagged};
 use crate::image::protection::is_restored;
 use crate::limits::IMAGE_PARTS_MAX;
-use crate::metadata::keys::{self, Prefix};
-use crate::metadata::retention::{attached_to, is_alias};
-use crate::metadata::view::ViewExt;
-use crate::metadata::{Fault, View, activity, in_use, read, view};
+use crate::metadata::content::activity;
+use crate::metadata::policies::in_use;
+use crate::metadata::policies::retention::{attached_to, is_alias};
+use crate::metadata::state::keys::Prefix;
+use crate::metadata::state::view::ViewExt;
+use crate::metadata::state::{keys, read, view};
+use crate::metadata::{Fault, View};
 use crate::retention::push_time;
 
 /// The maximum number of tags read for each manifest of an image.

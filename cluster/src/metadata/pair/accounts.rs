@@ -9,8 +9,8 @@ use roadstead_proto::rpc::state::{Account, Credential, Standing};
 use crate::metadata::accounts::{
     DIRECTORY_SUBJECT, confirmed_at_unix_ms, is_refused, tie_to_entry,
 };
-use crate::metadata::keys;
-use crate::metadata::view::{Fault, View, for_each};
+use crate::metadata::state::keys;
+use crate::metadata::state::view::{Fault, View, for_each};
 
 const DAY_MS: u64 = 86_400_000;
 

@@ -11,11 +11,15 @@ use roadstead_proto::rpc::sites::{Pair, QueuedChange};
 use roadstead_proto::rpc::state::{AdminCall, Robot};
 
 use super::{accounts as shared, departures, revocations};
-use crate::metadata::moment::Moment;
-use crate::metadata::resources::{change, revision, robot_entry};
-use crate::metadata::transaction::Transaction;
-use crate::metadata::view::{Fault, View, ViewExt};
-use crate::metadata::{accounts, description, events, imported, keys, policy, pushes, read, robot};
+use crate::metadata::accounts::resources::{change, revision, robot_entry};
+use crate::metadata::accounts::{imported, pushes, robot};
+use crate::metadata::content::description;
+use crate::metadata::policies::policy;
+use crate::metadata::state::moment::Moment;
+use crate::metadata::state::transaction::Transaction;
+use crate::metadata::state::view::{Fault, View, ViewExt};
+use crate::metadata::state::{keys, read};
+use crate::metadata::{accounts, events};
 
 /// The method of the audit entry for each change that has an effect.
 const RECEIVE: &str = "ReceiveFromSite";

@@ -13,12 +13,14 @@ use roadstead_proto::rpc::sites::{Pair, QueuedChange, Role};
 use roadstead_proto::rpc::state::{Account, Presence, Robot};
 
 use super::{POLICY_FILE_USER, USER, accounts as shared, queue, revocations};
-use crate::metadata::moment::Moment;
-use crate::metadata::refusal::{done, respond};
-use crate::metadata::resources::robot_entry;
-use crate::metadata::transaction::Transaction;
-use crate::metadata::view::{Fault, View, ViewExt};
-use crate::metadata::{accounts, keys, level, policy, read};
+use crate::metadata::accounts::resources::robot_entry;
+use crate::metadata::apply::refusal::{done, respond};
+use crate::metadata::policies::policy;
+use crate::metadata::state::moment::Moment;
+use crate::metadata::state::transaction::Transaction;
+use crate::metadata::state::view::{Fault, View, ViewExt};
+use crate::metadata::state::{keys, read};
+use crate::metadata::{accounts, level};
 
 /// What a command that succeeds means for the other site.
 #[derive(Default)]

@@ -5,11 +5,11 @@ use roadstead_proto::rpc::sites::queued_change::Change;
 use roadstead_proto::rpc::sites::{Pair, QueuedChange};
 use roadstead_proto::rpc::state::Counter;
 
-use crate::metadata::keys::pair as keys;
 use crate::metadata::limits::{PAIR_CHANGES_BYTES, PAIR_CHANGES_MAX, PAIR_QUEUE_MAX};
-use crate::metadata::moment::Moment;
-use crate::metadata::transaction::Transaction;
-use crate::metadata::view::{Fault, View, ViewExt, for_each};
+use crate::metadata::state::keys::pair as keys;
+use crate::metadata::state::moment::Moment;
+use crate::metadata::state::transaction::Transaction;
+use crate::metadata::state::view::{Fault, View, ViewExt, for_each};
 
 /// Returns the serial of the last queued change or revocation.
 pub fn serial<V: View + ?Sized>(view: &V) -> Result<u64, Fault> {

@@ -6,9 +6,11 @@ use std::collections::BTreeMap;
 use roadstead_proto::rpc::state::{Counter, Credential};
 
 use super::queue;
-use crate::metadata::transaction::Transaction;
-use crate::metadata::view::{Fault, View, ViewExt, for_each};
-use crate::metadata::{accounts, keys, pushes};
+use crate::metadata::accounts;
+use crate::metadata::accounts::pushes;
+use crate::metadata::state::keys;
+use crate::metadata::state::transaction::Transaction;
+use crate::metadata::state::view::{Fault, View, ViewExt, for_each};
 
 pub(in crate::metadata) fn all(view: &dyn View) -> Result<BTreeMap<String, u64>, Fault> {
     let mut found = BTreeMap::new();

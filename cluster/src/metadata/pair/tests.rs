@@ -12,7 +12,7 @@ use roadstead_proto::rpc::sites::Report;
 use roadstead_proto::rpc::state::{Account, Credential};
 
 use super::*;
-use crate::metadata::view::Memory;
+use crate::metadata::state::view::Memory;
 use crate::metadata::{FEATURE_LEVEL, apply};
 
 const USERS: [&str; 2] = ["ada", "bob"];

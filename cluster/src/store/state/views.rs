@@ -7,7 +7,7 @@ use rocksdb::{ReadOptions, Snapshot};
 use super::{Generation, StateStore};
 use crate::limits::SCAN_READ_BYTES;
 use crate::metadata::limits::ROWS_PER_SCAN;
-use crate::metadata::view::Row;
+use crate::metadata::state::view::Row;
 use crate::metadata::{Fault, Table, View};
 use crate::store::memo::Memo;
 use crate::store::recent;

@@ -27,7 +27,7 @@ use crate::limits::{
     STATE_MEMTABLES_BYTES, TABLE_FILE_BYTES, TAGS_BLOCK_BYTES, WRITE_AHEAD_BYTES,
 };
 use crate::metadata::Table;
-use crate::metadata::transaction::Changes;
+use crate::metadata::state::transaction::Changes;
 
 const ROWS: u64 = 200_000;
 const ROW_BYTES: usize = 600;

@@ -11,9 +11,9 @@ use rocksdb::perf::PerfMetric;
 
 use super::super::state::StateStore;
 use super::{counted, opened};
-use crate::metadata::keys::FilterPrefix;
-use crate::metadata::transaction::Changes;
-use crate::metadata::view::{Memory, Row};
+use crate::metadata::state::keys::FilterPrefix;
+use crate::metadata::state::transaction::Changes;
+use crate::metadata::state::view::{Memory, Row};
 use crate::metadata::{Table, View};
 
 /// The number of prefixes that are searched. Only the lower half has rows.

@@ -8,7 +8,7 @@ use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{self as rpc, Command};
 
 use crate::limits::MEMO_BYTES_MAX;
-use crate::metadata::view::{Memory, Row};
+use crate::metadata::state::view::{Memory, Row};
 use crate::metadata::{FEATURE_LEVEL, Fault, Table, Transaction, View, apply};
 use crate::store::memo::Memo;
 use crate::store::row_cache::RowCache;

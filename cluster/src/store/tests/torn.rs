@@ -1,8 +1,7 @@
 //! Write-ahead logs after a power failure: holes in unsynced data, and damage elsewhere.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{RaftLogReader, StoredMembership};
