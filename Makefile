@@ -24,6 +24,9 @@ volatile := --locked --manifest-path tests/volatile/Cargo.toml
 
 # deploy/cargo reads it. Targets that are limited by the CPU need some optimization.
 models fuzz fuzz-guided: export OPT_LEVEL ?= 1
+# The first build matters more than speed to someone who tries the registry.
+run demo cluster: export OPT_LEVEL ?= 0
+run demo cluster: export CARGO_INCREMENTAL ?= 0
 # Many tests wait for timers, so more of them run concurrently than there are cores.
 THREADS ?= $(shell cores=$$(nproc); echo $$((cores < 8 ? 3 * cores + 1 : 24)))
 

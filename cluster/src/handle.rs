@@ -31,6 +31,7 @@ mod stores;
 mod unarchived;
 mod uploads;
 
+use crate::boxed;
 use std::convert::Infallible;
 use std::future::Future;
 use std::net::TcpListener;
@@ -237,12 +238,9 @@ impl Metadata {
     ///
     /// # Errors
     /// [`OpenError`]. A data directory that cannot be trusted is left unchanged.
+    #[boxed]
     pub async fn open(board: &Board, options: &Options) -> Result<Self, OpenError> {
-        // An `async fn` is compiled in each crate that awaits it, and this one contains all of Raft.
-        fn boxed(board: Board, options: &Options) -> BoxFuture<'_, Result<Metadata, OpenError>> {
-            Box::pin(Metadata::open_and_start(board, options))
-        }
-        boxed(board.clone(), options).await
+        Self::open_and_start(board.clone(), options).await
     }
 
     async fn open_and_start(board: Board, options: &Options) -> Result<Self, OpenError> {
@@ -511,6 +509,7 @@ impl Metadata {
     ///
     /// # Errors
     /// As [`Self::shutdown`], and [`Error::TimedOut`] if a database is still in use.
+    #[boxed]
     pub async fn close(self) -> Result<(), Error> {
         self.shutdown().await?;
         let (state, log) = (self.state.watch(), self.log_watch.clone());
@@ -529,6 +528,7 @@ impl Metadata {
     ///
     /// # Errors
     /// [`Error::Stopped`] if Raft did not stop cleanly.
+    #[boxed]
     pub async fn shutdown(&self) -> Result<(), Error> {
         if let Some(peer_server) = &self.shared.peer_server {
             peer_server.stop();

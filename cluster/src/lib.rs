@@ -35,6 +35,12 @@ mod rollback;
 mod statistics;
 mod store;
 
+/// Makes an `async fn` return a boxed future, so that it is compiled once, in its own crate.
+///
+/// Without it, each crate that awaits the function compiles it again, with all that it awaits. Write
+/// `#[boxed(?Send)]` for a future that stays on its thread. An argument that the body does not use as
+/// a whole may be dropped before the future runs.
+pub use async_recursion::async_recursion as boxed;
 pub use clock::{milliseconds, unix_ms};
 pub use context::RequestContext;
 pub use error::{Error, Full, OpenError};

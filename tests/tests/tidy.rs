@@ -3,6 +3,7 @@
 mod crates;
 mod exports;
 mod forbidden;
+mod futures;
 mod grpc_reference;
 mod levels;
 mod links;

@@ -2,6 +2,7 @@
 //!
 //! The archiver itself is in the node, because this crate does not use the object store.
 
+use crate::boxed;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -49,6 +50,7 @@ impl ArchiveProgress {
     }
 
     /// Completes when an operation has asked for a flush.
+    #[boxed]
     pub async fn requested(&self) {
         self.requests.notified().await;
     }
@@ -173,6 +175,7 @@ impl Metadata {
     ///
     /// # Errors
     /// [`Error::Unarchived`] if the flush fails or times out, or this node is not the leader.
+    #[boxed]
     pub async fn archived(&self) -> Result<(), Error> {
         let archive = self.archive();
         if archive.is_synchronous.get().is_none() {
@@ -227,6 +230,7 @@ impl Metadata {
     ///
     /// # Errors
     /// [`Error::Fault`] if the log cannot be read.
+    #[boxed]
     pub async fn applied_entries(
         &self,
         first: u64,

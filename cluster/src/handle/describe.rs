@@ -1,5 +1,6 @@
 //! The status of this node and of the other members.
 
+use crate::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::sync::atomic::Ordering;
@@ -63,6 +64,7 @@ impl Metadata {
     ///
     /// # Errors
     /// [`Fault`] if the local state cannot be read.
+    #[boxed]
     pub async fn members(&self) -> Result<Members, Fault> {
         let result = timeout(self.allow(DESCRIBE_TIME), self.barrier());
         let (passed, members) = future::join(result, self.describe_all()).await;

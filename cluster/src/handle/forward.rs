@@ -1,5 +1,6 @@
 //! Connections to the leader's admin API.
 
+use crate::boxed;
 use tonic::transport::Channel;
 
 use super::Metadata;
@@ -15,6 +16,7 @@ impl Metadata {
     ///
     /// # Errors
     /// [`Error::Unavailable`] without a quorum.
+    #[boxed]
     pub async fn connect_to_leader(&self) -> Result<Option<Channel>, Error> {
         if self.address().is_empty() || matches!(self.leader(), Leader::Local) {
             return Ok(None);

@@ -1,5 +1,6 @@
 //! This node's view of its Raft group, read from the local Raft metrics without contacting peers.
 
+use crate::boxed;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -63,6 +64,7 @@ impl Metadata {
     ///
     /// # Errors
     /// [`Error::Stopped`] if Raft has stopped.
+    #[boxed]
     pub async fn leading(&self) -> Result<(), Error> {
         until(self.shared.role.clone(), |server| {
             (server.state == ServerState::Leader).then_some(())

@@ -1,5 +1,6 @@
 //! The cluster's feature level, as this node sees it.
 
+use crate::boxed;
 use std::sync::atomic::Ordering;
 
 use roadstead_proto::rpc::metadata::RaiseFeatureLevel;
@@ -35,6 +36,7 @@ impl Metadata {
     ///
     /// # Errors
     /// [`Error::FeatureLevel`], which explains how to raise the level; otherwise as [`Self::read`].
+    #[boxed]
     pub async fn require_feature_level(&self, required: u64) -> Result<(), Error> {
         if required <= level::FLOOR || required <= self.feature_level()? {
             return Ok(());
@@ -48,6 +50,7 @@ impl Metadata {
 
     /// The level for a new cluster: the highest that all of `cluster.members` support, but at
     /// least [`level::FLOOR`]. Waits until each of them has responded.
+    #[boxed]
     pub async fn initial_feature_level(&self) -> u64 {
         let local = &self.shared.local;
         let mut level = self.feature_level_max();
@@ -71,6 +74,7 @@ impl Metadata {
     ///
     /// # Errors
     /// If this node stops or is removed.
+    #[boxed]
     pub async fn reach_floor(&self) -> Result<(), Error> {
         let mut logged = None;
         while self.feature_level()? < level::FLOOR {

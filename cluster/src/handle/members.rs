@@ -3,6 +3,7 @@
 //! Any node accepts a change and forwards it to the leader. A change that would leave the cluster
 //! without a quorum is rejected before anything is modified.
 
+use crate::boxed;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
@@ -34,6 +35,7 @@ impl Metadata {
     /// # Errors
     /// `FailedPrecondition` if the node already belongs to a cluster. `Unavailable` if it is
     /// unreachable or has not caught up yet.
+    #[boxed]
     pub async fn add(&self, address: &str) -> Result<u64, Status> {
         let local = &self.shared.local;
         if local.address.is_empty() {
@@ -72,6 +74,7 @@ impl Metadata {
     /// # Errors
     /// `NotFound` for an unknown node, `FailedPrecondition` with the remedy, or `Unavailable` if
     /// the caller can retry.
+    #[boxed]
     pub async fn change(&self, change: Change) -> Result<(), Status> {
         if let Err(error @ Error::Unavailable(_)) = self.barrier().await {
             return Err(Status::unavailable(format!(
@@ -267,6 +270,7 @@ impl Metadata {
     ///
     /// # Errors
     /// `FailedPrecondition` if no suitable voter exists. `Unavailable` if the transfer times out.
+    #[boxed]
     pub async fn transfer_leadership(&self, to: u64) -> Result<u64, Status> {
         let own = self.shared.identity.node;
         if to == own {
@@ -343,6 +347,7 @@ impl Metadata {
 
     /// Prepares for a graceful shutdown. A leader persists cluster time and transfers leadership to
     /// another voter. If that fails, the remaining voters hold an election.
+    #[boxed]
     pub async fn leave(&self) {
         // Without a quorum the write cannot complete, and the node must stop anyway.
         let _elapsed = timeout(TRANSFER_TIME, self.persist_time()).await;
@@ -358,6 +363,7 @@ impl Metadata {
     ///
     /// # Errors
     /// `NotFound` for an unknown node, or `Unavailable` if it is unreachable.
+    #[boxed]
     pub async fn drain(&self, node: u64) -> Result<(), Status> {
         if node == self.shared.identity.node {
             self.drain_here();
@@ -384,6 +390,7 @@ impl Metadata {
     }
 
     /// Completes when a drain of this node is requested.
+    #[boxed]
     pub async fn drained(&self) {
         self.shared.drains.notified().await;
     }

@@ -1,6 +1,7 @@
 //! Shares the result of this process's store checks with everything that has the metadata.
 
 use super::Metadata;
+use crate::boxed;
 
 /// Whether the object store was found to belong to this metadata.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -21,6 +22,7 @@ impl Metadata {
     }
 
     /// The latest result, once it is no longer [`StoreCheck::Pending`].
+    #[boxed]
     pub async fn store_check(&self) -> StoreCheck {
         let mut updates = self.shared.store_check.subscribe();
         let result = updates.wait_for(|it| *it != StoreCheck::Pending).await;

@@ -3,6 +3,7 @@
 //! A command that gets no response is sent again. Its origin or its own preconditions ensure that
 //! it takes effect once.
 
+use crate::boxed;
 use futures::FutureExt as _;
 use prost::Message;
 use roadstead_proto::rpc::metadata::command::Action;
@@ -36,6 +37,7 @@ impl Metadata {
     ///
     /// # Errors
     /// As [`Self::require_feature_level`].
+    #[boxed]
     pub async fn require_level_of(&self, action: &Action) -> Result<(), Error> {
         self.require_feature_level(command_level::required_by(action))
             .await
@@ -54,6 +56,7 @@ impl Metadata {
     ///
     /// # Cancel safety
     /// If the future is dropped, the command may or may not be applied.
+    #[boxed]
     pub async fn propose(&self, action: Action) -> Result<Response, Error> {
         if is_acknowledged(&action) {
             self.check_owner()?;

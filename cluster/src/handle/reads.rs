@@ -3,6 +3,7 @@
 //! A read waits for a barrier: the leader returns a quorum-confirmed read index, which this node
 //! must have applied. One barrier serves all readers that arrived before it began.
 
+use crate::boxed;
 use std::pin::pin;
 use std::sync::MutexGuard;
 use std::time::Duration;
@@ -86,6 +87,7 @@ impl Metadata {
     ///
     /// # Errors
     /// As [`Self::read`].
+    #[boxed]
     pub async fn settings(&self) -> Result<Settings, Error> {
         let settings = self.read(|view| read::settings(view)).await?;
         Ok(settings.unwrap_or_default())
@@ -190,6 +192,7 @@ impl Metadata {
     ///
     /// # Errors
     /// As [`Self::read`].
+    #[boxed]
     pub async fn cluster_time(&self) -> Result<u64, Error> {
         match self.barrier().await? {
             Some(now_ms) => Ok(now_ms),

@@ -1,5 +1,6 @@
 //! Brings a backup up to date by applying archived log entries to it.
 
+use crate::boxed;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -70,6 +71,7 @@ impl Replay {
     ///
     /// # Errors
     /// If an entry is out of order or unsupported. The state must then be discarded.
+    #[boxed]
     pub async fn apply(&mut self, entries: Vec<raft::Entry>) -> io::Result<()> {
         let mut batch = Vec::with_capacity(entries.len());
         for entry in entries {

@@ -1,6 +1,7 @@
 //! On-demand snapshots and log truncation. Raft also takes snapshots automatically, based on the
 //! number of entries.
 
+use crate::boxed;
 use std::io;
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ impl Metadata {
     ///
     /// # Errors
     /// [`Error::Stopped`], or [`Error::TimedOut`] after `limit`.
+    #[boxed]
     pub async fn take_snapshot(&self, limit: Duration) -> Result<u64, Error> {
         let applied = self.state.applied();
         let (applied, _) = applied.map_err(|error| Error::Fault(Fault::Read(error.into())))?;
@@ -63,6 +65,7 @@ impl Metadata {
     ///
     /// # Errors
     /// As [`Self::take_snapshot`].
+    #[boxed]
     pub async fn shorten_log(&self, limit: Duration, is_short: bool) -> Result<(), Error> {
         let (transfers, bytes) = (&self.shared.local.transfers, self.log_files.bytes());
         transfers.set_space_low(is_short || bytes >= LOG_BYTES_SENDING_MAX);

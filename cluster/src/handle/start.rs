@@ -1,5 +1,6 @@
 //! The startup sequence, from opening Raft until this node is a voter.
 
+use crate::boxed;
 use openraft::ChangeMembers;
 use roadstead_proto::rpc::peer::change_request::Change;
 use tokio::time::Instant;
@@ -126,6 +127,7 @@ impl Metadata {
     ///
     /// # Errors
     /// [`OpenError`] if the node was removed or has stopped.
+    #[boxed]
     pub async fn vote(&self) -> Result<(), OpenError> {
         if self.shared.peer_server.is_none() {
             return Ok(());
@@ -233,6 +235,7 @@ impl Metadata {
 
     /// Waits until every member that this node bootstrapped the cluster with is a voter or was
     /// removed. Returns immediately on other nodes and after a restart.
+    #[boxed]
     pub async fn formed(&self) {
         let founders = self.shared.initial_members.len();
         let (mut voters, mut expected) = (0, founders);

@@ -5,6 +5,7 @@
 //! command may have affected it, it waits for the archive. Other reads do not wait, so a store that
 //! rejects writes does not stop pulls.
 
+use crate::boxed;
 use std::collections::HashMap;
 
 use futures::FutureExt as _;
@@ -121,6 +122,7 @@ impl Metadata {
     ///
     /// # Errors
     /// [`Error::Unarchived`] or [`Error::Superseded`]. The result must then not be revealed.
+    #[boxed]
     pub async fn confirm_found(&self, repository: &str, name: &str) -> Result<(), Error> {
         self.confirm(Scope::Found(repository, name)).await
     }
@@ -129,6 +131,7 @@ impl Metadata {
     ///
     /// # Errors
     /// As [`Self::confirm_found`].
+    #[boxed]
     pub async fn confirm_repository(&self, repository: &str) -> Result<(), Error> {
         self.confirm(Scope::Repository(repository)).await
     }
@@ -137,6 +140,7 @@ impl Metadata {
     ///
     /// # Errors
     /// As [`Self::confirm_found`].
+    #[boxed]
     pub async fn confirm_registry(&self) -> Result<(), Error> {
         self.confirm(Scope::Registry).await
     }

@@ -1,5 +1,6 @@
 //! Asks a peer to release an upload, and handles the same request from peers.
 
+use crate::boxed;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -11,6 +12,7 @@ use crate::mutex::lock;
 impl Metadata {
     /// Requests that the owner of an upload release it, so that its data need not be copied. The
     /// upload's row shows whether the owner did.
+    #[boxed]
     pub async fn request_release(&self, owner: u64, upload: &str) {
         if owner == self.shared.identity.node {
             return;

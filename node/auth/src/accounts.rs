@@ -8,6 +8,7 @@ pub mod secret;
 pub(crate) mod upkeep;
 pub mod web_login;
 
+use roadstead_cluster::boxed;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -266,6 +267,7 @@ impl Accounts {
 
     /// `None` if the secret is wrong, expired or revoked, or if its user no longer exists. A paused
     /// credential is an error that says why.
+    #[boxed]
     pub async fn by_secret(
         &self,
         kind: Kind,
@@ -380,6 +382,7 @@ impl Accounts {
     }
 
     /// Starts a session and returns its secret.
+    #[boxed]
     pub async fn sign_in(
         &self,
         user: &User,
@@ -422,6 +425,7 @@ impl Accounts {
 
     /// Ends the session with this secret, if there is one. It does not look up the user, so it works
     /// while the directory is down.
+    #[boxed]
     pub async fn sign_out(&self, secret: &[u8]) -> Result<(), AccountError> {
         let Some(name) = Kind::Session.owner(secret) else {
             return Ok(());
@@ -435,12 +439,14 @@ impl Accounts {
     }
 
     /// The user's personal tokens, newest first.
+    #[boxed]
     pub async fn tokens(&self, session: &Holder) -> Result<Vec<Credential>, RegistryError> {
         Ok(self.account(&session.user.name).await?.tokens)
     }
 
     /// Creates a personal token and returns its secret. Without `limits` it has all of the user's
     /// access.
+    #[boxed]
     pub async fn create_token(
         &self,
         session: &Holder,
@@ -476,6 +482,7 @@ impl Accounts {
 
     /// Returns the secret of the token that the current form has created. If overlapping requests
     /// have created several, only the first stays.
+    #[boxed]
     pub async fn recall_token(&self, session: &Holder) -> Result<Option<String>, AccountError> {
         let recall = |token: Credential| {
             let secret = Kind::PersonalToken.secret(&session.user.name, &from_seed(&token.id)?);
@@ -493,6 +500,7 @@ impl Accounts {
     }
 
     /// Gives a token a new lifetime from now, and returns its end.
+    #[boxed]
     pub async fn renew_token(
         &self,
         user: &str,
@@ -519,6 +527,7 @@ impl Accounts {
         crate::limits::ROBOT_LIFETIME.min(self.users.personal_token_lifetime)
     }
 
+    #[boxed]
     pub async fn revoke_token(&self, session: &Holder, id: &str) -> Result<(), AccountError> {
         self.change(&session.user.name, Change::RevokeToken(id.to_owned()))
             .await

@@ -6,6 +6,7 @@ pub(crate) mod clients;
 pub(crate) mod credentials;
 pub mod enforcement;
 
+use roadstead_cluster::boxed;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,6 +80,7 @@ pub struct Authenticator {
 
 impl Authenticator {
     /// After `local_after` without a quorum, reads are authenticated against local state.
+    #[boxed]
     pub async fn start(
         backend: Backend,
         config: &NodeConfig,
@@ -219,12 +221,13 @@ impl Authenticator {
     }
 
     /// Invalid credentials are an error even where an anonymous client would be allowed.
-    pub async fn authenticate(
-        &self,
+    #[boxed]
+    pub async fn authenticate<'a>(
+        &'a self,
         credentials: &Credentials<'_>,
         certificate: Option<&PeerIdentity>,
         client: ClientAddress,
-        Purpose { intent, pushed, .. }: Purpose<'_>,
+        Purpose { intent, pushed, .. }: Purpose<'a>,
     ) -> Result<Principal, AuthError> {
         let (mut principal, token) = match (&self.backend, credentials) {
             (Backend::Rules { .. }, Credentials::None) => {
@@ -286,6 +289,7 @@ impl Authenticator {
     /// Returns an anonymous principal in place of a refused password, if `access.anonymousfallback`
     /// is set and the request only pulls public repositories. A cache would take a private image
     /// that an anonymous token cannot see for a deleted one.
+    #[boxed]
     pub async fn fallback(
         &self,
         error: &AuthError,

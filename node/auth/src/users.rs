@@ -8,6 +8,7 @@ pub(crate) mod password_changes;
 pub(crate) mod passwords;
 pub(crate) mod roster;
 
+use roadstead_cluster::boxed;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -106,6 +107,7 @@ impl Users {
 
     /// Checks a person's own password. A local name is checked only locally, so it works while the
     /// directory is down and its password is never sent to the directory.
+    #[boxed]
     pub async fn by_password(
         &self,
         name: &str,
@@ -193,6 +195,7 @@ impl Users {
     }
 
     /// Asks the source of a name, in order to explain access.
+    #[boxed]
     pub async fn inquire(&self, name: &str) -> Inquiry {
         match (Namespace::split(name), &self.directory) {
             (None, _) => self.local(name).map_or(Inquiry::Missing, Inquiry::Active),

@@ -5,6 +5,7 @@ pub(crate) mod selection;
 pub(crate) mod sent;
 pub(crate) mod source;
 
+use roadstead_cluster::boxed;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -142,6 +143,7 @@ struct Creator<'a> {
 }
 
 /// Images that cannot be read are reported and left out.
+#[boxed(?Send)]
 pub async fn create(
     client: &Client,
     creation: &Creation,

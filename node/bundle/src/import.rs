@@ -10,6 +10,7 @@ mod shadows;
 mod uploads;
 mod withdrawn;
 
+use roadstead_cluster::boxed;
 use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -73,6 +74,7 @@ pub struct Imported {
 }
 
 /// Images that cannot be imported are reported, and their tags stay as they are.
+#[boxed(?Send)]
 pub async fn import(
     client: &Client,
     bundle: Bundle,

@@ -1,5 +1,6 @@
 //! The blobs that a receiver has, which an increment omits, and the receiver's retention.
 
+use roadstead_cluster::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::Path;
@@ -46,6 +47,7 @@ async fn intact_blobs(client: &Client, wanted: &Wanted) -> Result<Vec<Digest>, E
 
 impl Inventory {
     /// Lists the intact blobs of the selected images. Also returns the images that it cannot read.
+    #[boxed(?Send)]
     pub async fn take(
         client: &Client,
         selectors: &[Selector],

@@ -1,5 +1,6 @@
 //! Fetches blobs, and streams them to clients meanwhile.
 
+use roadstead_cluster::boxed;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -112,6 +113,7 @@ fn error(digest: &Digest) -> impl Fn(CacheError) -> RegistryError {
 
 impl CachedRepository {
     /// The size of a blob at the upstream. Fetches it only if nothing else reveals the size.
+    #[boxed]
     pub async fn upstream_blob_size(&self, digest: &Digest) -> Result<u64, RegistryError> {
         self.check_fetch(digest)?;
         let (client, name) = self.origin()?;
@@ -149,6 +151,7 @@ impl CachedRepository {
     }
 
     /// Waits until a blob is stored, fetching it if necessary.
+    #[boxed]
     pub async fn store_blob(&self, digest: &Digest) -> Result<(), RegistryError> {
         self.check_fetch(digest)?;
         let mut flight = self.join(digest).map_err(error(digest))?;
@@ -159,6 +162,7 @@ impl CachedRepository {
     }
 
     /// Fetches a blob. Returns `None` if it is stored by now, and must be read from the store.
+    #[boxed]
     pub async fn begin_blob(
         &self,
         digest: &Digest,

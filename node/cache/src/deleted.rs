@@ -4,6 +4,7 @@
 //! returns needs no repair.
 
 use roadstead_base::error::RegistryError;
+use roadstead_cluster::boxed;
 use roadstead_cluster::{image, read};
 use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::{Digest, Reference, Tag};
@@ -26,6 +27,7 @@ impl CachedRepository {
     }
 
     /// Returns whether only `keepdeleted` keeps a stored tag, if the upstream confirms that quickly.
+    #[boxed]
     pub async fn is_kept(&self, tag: &Tag) -> bool {
         if !self.upstream().keeps_deleted || self.is_pushed(tag).await.unwrap_or(true) {
             return false;

@@ -21,6 +21,7 @@ mod tag_lists;
 mod tags;
 mod unreferenced;
 
+use roadstead_cluster::boxed;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
@@ -327,6 +328,7 @@ impl Cache {
     }
 
     /// Like [`Self::repository`], but never returns an upstream that has been changed or deleted.
+    #[boxed]
     pub async fn current_repository(
         &self,
         name: &RepositoryName,

@@ -1,6 +1,7 @@
 //! Fetches manifests, and shares one fetch between concurrent requests.
 
 use roadstead_base::error::RegistryError;
+use roadstead_cluster::boxed;
 use roadstead_proto::{Digest, MediaType, Reference, Tag};
 use roadstead_registry::{Provenance, StoredManifest};
 use roadstead_remote::Error::{Invalid, Refused};
@@ -55,6 +56,7 @@ impl CachedRepository {
     }
 
     /// Brings a tag or manifest up to date, so that it can be read from the registry.
+    #[boxed]
     pub async fn refresh_manifest(
         &self,
         reference: &Reference,
@@ -88,6 +90,7 @@ impl CachedRepository {
     }
 
     /// Fails unless the upstream has a manifest now. Stores nothing.
+    #[boxed]
     pub async fn confirm_manifest(&self, digest: &Digest) -> Result<(), RegistryError> {
         self.check_fetch(digest)?;
         let (client, name) = self.origin()?;

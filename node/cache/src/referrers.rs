@@ -1,5 +1,6 @@
 //! Caches referrer lists, including empty ones.
 
+use roadstead_cluster::boxed;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -69,6 +70,7 @@ impl EmptyLists {
 
 impl CachedRepository {
     /// Caches the referrers of a manifest, so that they can be listed from the registry.
+    #[boxed]
     pub async fn refresh_referrers(&self, subject: &Digest) -> Result<Lookup, RegistryError> {
         let known = self
             .registry()

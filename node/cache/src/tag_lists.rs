@@ -1,5 +1,6 @@
 //! Lists an upstream's tags. The cached tags replace its list only if it fails or is silent.
 
+use roadstead_cluster::boxed;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -54,6 +55,7 @@ impl KeptLists {
 
 impl CachedRepository {
     /// Returns the tags that clients can pull, or `None` if the cached tags must be listed instead.
+    #[boxed]
     pub async fn listed_tags(&self, is_later_page: bool) -> Result<Option<TagList>, RegistryError> {
         let row = self
             .registry()
@@ -93,6 +95,7 @@ impl CachedRepository {
     }
 
     /// Fetches all tags of the upstream. With `has_fallback`, returns `None` if it fails or is silent.
+    #[boxed]
     pub async fn upstream_tags(
         &self,
         has_fallback: bool,

@@ -1,5 +1,6 @@
 //! Opens the channel to a node: TLS and credentials.
 
+use roadstead_cluster::boxed;
 use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -51,6 +52,7 @@ impl Target {
     }
 
     /// Connects, without the credentials.
+    #[boxed]
     pub async fn connect(&self) -> Result<tonic::transport::Channel, CliError> {
         let address = &self.address;
         let unreachable = |error: tonic::transport::Error| {

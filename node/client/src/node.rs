@@ -1,5 +1,6 @@
 //! The admin API of a node, and the meaning of its errors.
 
+use roadstead_cluster::boxed;
 use std::error::Error;
 use std::ffi::OsStr;
 use std::net::ToSocketAddrs;
@@ -35,6 +36,7 @@ pub struct Node {
 
 impl Node {
     /// Connects with the target's credentials, or else with the local node's admin token.
+    #[boxed]
     pub async fn open(target: &Target) -> Result<Self, CliError> {
         let node = Self::over(target.authorize(target.connect().await?)?, target);
         let is_anonymous = !target.tls && target.authorization.is_none();
@@ -162,16 +164,19 @@ impl Node {
     }
 
     /// Returns the user and the role with which the node sees this client.
+    #[boxed]
     pub async fn identity(&self) -> Result<CallerIdentity, CliError> {
         let mut client = SessionsClient::new(self.channel.clone());
         self.reply(client.get_identity(GetIdentityRequest {}).await)
     }
 
+    #[boxed]
     pub async fn cluster_status(&self) -> Result<ClusterStatus, CliError> {
         let mut client = self.client.clone();
         self.reply(client.get_cluster_status(GetClusterStatusRequest {}).await)
     }
 
+    #[boxed]
     pub async fn collection_status(&self) -> Result<CollectionStatus, CliError> {
         let (mut client, request) = (self.client.clone(), GetCollectionStatusRequest {});
         self.reply(client.get_collection_status(request).await)
@@ -183,6 +188,7 @@ impl Node {
     }
 
     /// Returns every resource of a kind, or only those of a project unless its name is empty.
+    #[boxed]
     pub async fn list_resources(&self, kind: Kind, project: &str) -> Result<Vec<Entry>, CliError> {
         let mut client = self.resources();
         let mut entries = Vec::<Entry>::new();

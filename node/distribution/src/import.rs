@@ -15,6 +15,7 @@ mod scan;
 mod tree;
 mod worker;
 
+use roadstead_cluster::boxed;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -97,6 +98,7 @@ impl Importer {
         self.guard.store()
     }
 
+    #[boxed]
     pub async fn state(&self) -> Result<Import, Error> {
         Ok(self.metadata().read(|view| state(view)).await?)
     }
@@ -106,6 +108,7 @@ impl Importer {
     }
 
     /// Imports what changed in the tree since the last run.
+    #[boxed]
     pub async fn run(&self, dry_run: bool, reporter: &Reporter) -> Result<(), Error> {
         self.scan(dry_run, false, reporter).await
     }
@@ -156,6 +159,7 @@ impl Importer {
     }
 
     /// Hands the tree's blobs over to garbage collection, unless that would lose content.
+    #[boxed]
     pub async fn finalize(
         &self,
         _: WriteAccess,
@@ -181,6 +185,7 @@ impl Importer {
 
     /// Imports once more, and fails if ending the import now would lose content of the tree. Does
     /// nothing unless an import is open.
+    #[boxed]
     pub async fn prepare_finalization(
         &self,
         discard_skipped: bool,
@@ -202,6 +207,7 @@ impl Importer {
     }
 
     /// Completes a finalization that a move between stores has begun.
+    #[boxed]
     pub async fn resume_finalization(&self) -> Result<(), Error> {
         let import = self.state().await?;
         if import.phase() != Phase::Finalizing {
@@ -212,6 +218,7 @@ impl Importer {
     }
 
     /// Finalizes again in a store that a move has copied the blobs to, but not the tree's links.
+    #[boxed]
     pub async fn release_moved(&self) -> Result<(), Error> {
         let import = self.state().await?;
         // If the store has a tree of its own, its files are not the move's.

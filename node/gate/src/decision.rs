@@ -4,6 +4,7 @@ mod forecast;
 pub(crate) mod preview;
 pub(crate) mod upgrade;
 
+use roadstead_cluster::boxed;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -150,6 +151,7 @@ impl Decision {
 
 impl Gate {
     /// Applies the rules in effect to a stored manifest.
+    #[boxed]
     pub async fn decision(
         &self,
         repository: &RepositoryName,
@@ -189,6 +191,7 @@ impl Gate {
 
     /// Like [`Self::decision`], without the rules that exempt an account. Each policy that has rules
     /// decides separately, and is named by its project. That of the registry has none.
+    #[boxed]
     pub async fn decisions_for(
         &self,
         account: &str,
@@ -233,6 +236,7 @@ impl Gate {
     }
 
     /// See [`Decision::why_stopped`]. A manifest that is not stored is judged only by its signatures.
+    #[boxed]
     pub async fn why_stopped(
         &self,
         repository: &RepositoryName,
@@ -248,6 +252,7 @@ impl Gate {
     }
 
     /// Returns whether an enforced rule refuses a stored image for want of a trusted signature.
+    #[boxed]
     pub async fn is_unsigned(
         &self,
         repository: &RepositoryName,

@@ -14,6 +14,7 @@ pub mod signatures;
 pub mod vulnerabilities;
 pub mod watch;
 
+use roadstead_cluster::boxed;
 use std::sync::Arc;
 
 use roadstead_base::conditions::review;
@@ -260,6 +261,7 @@ impl Gate {
     }
 
     /// Fetches what [`Self::check`] needs for a cached manifest. After an error, a denial may be wrong.
+    #[boxed]
     pub async fn prefetch(
         &self,
         cached: &CachedRepository,
@@ -293,6 +295,7 @@ impl Gate {
     }
 
     /// The signature status of a manifest, regardless of modes and exemptions.
+    #[boxed]
     pub async fn status(
         &self,
         repository: &RepositoryName,

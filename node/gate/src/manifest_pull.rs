@@ -7,6 +7,7 @@ use bytes::Bytes;
 use roadstead_auth::Principal;
 use roadstead_base::error::RegistryError;
 use roadstead_base::net::agent::{Agent, Product};
+use roadstead_cluster::boxed;
 use roadstead_proto::rpc::state::Caller;
 use roadstead_proto::{Reference, RepositoryName};
 use roadstead_registry::policy::gate_rules::describe;
@@ -54,6 +55,7 @@ impl Puller {
     }
 
     /// Returns the requested manifest if the gate admits it (end-3).
+    #[boxed]
     pub async fn pull(&self, request: &PullRequest<'_>) -> Result<Pulled, PullError> {
         let (repository, reference) = (request.repository, request.reference);
         let manifest = match request.body_max {
@@ -89,6 +91,7 @@ impl Puller {
     }
 
     /// Reads the body of a manifest that exceeded `body_max`. Returns `None` if it has been deleted.
+    #[boxed]
     pub async fn body(
         &self,
         repository: &RepositoryName,

@@ -16,6 +16,7 @@ mod updates;
 use roadstead_base::error::{OperationError, with_causes};
 use roadstead_base::format::word;
 use roadstead_base::runtime::task::spawn_blocking;
+use roadstead_cluster::boxed;
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::scans::State;
 use roadstead_cluster::{Metadata, scans};
@@ -49,6 +50,7 @@ pub(crate) async fn prioritize(metadata: &Metadata, repository: &str, digest: &s
 }
 
 /// Queues an image, or each platform of an index, ahead of all routine scans.
+#[boxed]
 pub async fn request(
     metadata: &Metadata,
     repository: &RepositoryName,
@@ -72,6 +74,7 @@ pub async fn request(
 }
 
 /// Queues every image.
+#[boxed]
 pub async fn request_all(metadata: &Metadata) -> Result<(), OperationError> {
     let request = RequestScans {
         all: true,
@@ -81,6 +84,7 @@ pub async fn request_all(metadata: &Metadata) -> Result<(), OperationError> {
 }
 
 /// Stops counting a scanner's findings, and returns once no row has them any more.
+#[boxed]
 pub async fn retire(metadata: &Metadata, scanner: &str) -> Result<(), OperationError> {
     if !scans::SCANNERS.contains(&scanner) {
         let names = scans::SCANNERS.join(" or ");
@@ -106,6 +110,7 @@ pub async fn retire(metadata: &Metadata, scanner: &str) -> Result<(), OperationE
 }
 
 /// Returns the scan of an image, or of each platform of an index.
+#[boxed]
 pub async fn describe(
     metadata: &Metadata,
     repository: &RepositoryName,
@@ -189,6 +194,7 @@ fn describe_one(view: &dyn View, repository: &str, digest: &str) -> Result<Image
 }
 
 /// Returns the state of the queue, with the first failed scans.
+#[boxed]
 pub async fn status(metadata: &Metadata) -> Result<ScanStatus, OperationError> {
     let queue = metadata.read(|view| scans::status(view)).await?;
     let (queue, metadata) = (queue.unwrap_or_default(), metadata.clone());

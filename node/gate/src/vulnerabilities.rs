@@ -18,6 +18,7 @@ mod tests;
 use bytes::Bytes;
 use roadstead_base::error::{RegistryError, with_causes};
 use roadstead_base::runtime::task::spawn_blocking;
+use roadstead_cluster::boxed;
 use roadstead_proto::{Digest, Manifest, Reference, RepositoryName};
 use roadstead_registry::Registry;
 use tokio::sync::Semaphore;
@@ -62,6 +63,7 @@ pub fn is_report(artifact_type: &str) -> bool {
 }
 
 /// Reads and parses the report in the manifest `referrer`.
+#[boxed]
 pub async fn load(
     registry: &Registry,
     repository: &RepositoryName,
@@ -76,6 +78,7 @@ pub async fn load(
 }
 
 /// Reads the packages of an SBOM, or of the one in an attestation, if they can be shown.
+#[boxed]
 pub async fn load_sbom(
     registry: &Registry,
     repository: &RepositoryName,
@@ -91,6 +94,7 @@ pub async fn load_sbom(
 }
 
 /// Reads the predicate of an attestation, unless that is malformed or too large.
+#[boxed]
 pub async fn load_predicate(
     registry: &Registry,
     repository: &RepositoryName,

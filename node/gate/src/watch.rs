@@ -4,6 +4,7 @@
 mod expiring;
 mod refused;
 
+use roadstead_cluster::boxed;
 use std::time::{Duration, Instant};
 
 use roadstead_base::conditions;
@@ -21,6 +22,7 @@ use crate::limits::{WARNING_NAMES_MAX, WATCH_PAUSE_FACTOR, WATCH_PAUSE_MAX, WATC
 const NAME: &str = "search for refused images and expiring exceptions";
 
 /// Raises the conditions and records the webhook events while this node is the leader.
+#[boxed]
 pub async fn watch(registry: Registry) {
     let (gate, metadata) = (Gate::detached(&registry), registry.metadata());
     let mut reminders = Reminders::default();

@@ -2,6 +2,7 @@
 
 mod models;
 
+use roadstead_cluster::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -124,6 +125,7 @@ struct Reply {
 
 impl Harbor {
     /// Connects, and checks the password, the account's role and Harbor's version.
+    #[boxed]
     pub async fn connect(account: Account) -> Result<Self, Error> {
         let http = outbound::http1_client(account.ca.as_deref(), |builder| {
             builder.user_agent(USER_AGENT).timeout(RESPONSE_TIMEOUT)

@@ -1,5 +1,6 @@
 //! Reads what this registry has, so that an import leaves it alone.
 
+use roadstead_cluster::boxed;
 use std::collections::HashSet;
 
 use roadstead_client::error::CliError;
@@ -16,6 +17,7 @@ use crate::claims::{Here, is_from, is_imported, site};
 use crate::limits::LOCAL_PAGE_ITEMS;
 
 /// Lists the resources, repositories and trash. [`Here::project`] then decides about each project.
+#[boxed]
 pub async fn read(node: &Node) -> Result<Here, CliError> {
     let mut here = Here::default();
     // First, because this fails for a member, whose list of resources would be incomplete.

@@ -7,6 +7,7 @@ mod copy;
 mod exclusions;
 mod prune;
 
+use roadstead_cluster::boxed;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -94,6 +95,7 @@ struct Run<'a> {
 
 /// Copies the images, or only compares them. Once that has begun, the findings stay valid, so the
 /// error that stops it early is part of the result.
+#[boxed(?Send)]
 pub async fn run(
     harbor: &Harbor,
     node: &Node,

@@ -1,5 +1,6 @@
 //! Harbor's settings, as its API describes them.
 
+use roadstead_cluster::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt, TryStreamExt, stream};
@@ -286,6 +287,7 @@ fn by_id<T: Item>(items: Vec<T>) -> BTreeMap<i64, T> {
 
 impl Source {
     /// Reads all settings, and calls `progress` with the numbers of read and of all projects.
+    #[boxed(?Send)]
     pub async fn read(harbor: &Harbor, progress: &dyn Fn(u64, u64)) -> Result<Self, Error> {
         let mut source = Self {
             configuration: harbor.get("configurations", &[]).await?,

@@ -1,5 +1,6 @@
 //! Request bodies: streaming to an upload, buffering a manifest, and draining after an error.
 
+use roadstead_cluster::boxed;
 use std::sync::Arc;
 
 use actix_web::HttpRequest;
@@ -258,6 +259,7 @@ pub(crate) async fn read_manifest(
 
 /// Reads and discards a bounded amount of the remaining body so that the client receives the
 /// response. Closing a connection with unread data resets it.
+#[boxed(?Send)]
 pub async fn drain(payload: &mut Payload) {
     let drained = async {
         let mut bytes = 0;

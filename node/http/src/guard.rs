@@ -4,6 +4,7 @@ mod caching;
 mod refusal;
 pub(crate) mod token;
 
+use roadstead_cluster::boxed;
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -150,12 +151,13 @@ impl Guard {
     }
 
     /// Authenticates and rate-limits a request, and records its client in the extensions.
-    pub async fn identify(
-        &self,
+    #[boxed(?Send)]
+    pub async fn identify<'a>(
+        &'a self,
         request: &HttpRequest,
         credentials: &Credentials<'_>,
         certificate: Option<&PeerIdentity>,
-        purpose: Purpose<'_>,
+        purpose: Purpose<'a>,
     ) -> Result<Principal, AuthError> {
         let client = self.client(request);
         let principal = match &self.authenticator {

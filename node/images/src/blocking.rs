@@ -1,5 +1,6 @@
 //! Blocks and unblocks an image with its platforms, in every repository.
 
+use roadstead_cluster::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 
 use roadstead_base::error::{OperationError, RegistryError};
@@ -57,6 +58,7 @@ impl Blocker {
     }
 
     /// Without `access`, only reports what it would block.
+    #[boxed]
     pub async fn block(
         &self,
         access: Option<WriteAccess>,
@@ -95,6 +97,7 @@ impl Blocker {
         Ok(response)
     }
 
+    #[boxed]
     pub async fn unblock(
         &self,
         _: WriteAccess,

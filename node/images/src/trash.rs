@@ -19,6 +19,9 @@ pub use self::listing::{Filter, list};
 pub use self::purge::purge;
 pub use self::restore::{restore, restore_run};
 
+/// Receives the totals after each step of a restore or a purge.
+pub type OnProgress<'a> = dyn Fn(&TrashProgress) + Sync + 'a;
+
 /// Proposes a command for items until it has handled all of them, and reports each result.
 async fn propose_all(
     metadata: &Metadata,

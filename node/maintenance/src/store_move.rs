@@ -21,6 +21,7 @@ mod start;
 mod transfer;
 mod worker;
 
+use roadstead_cluster::boxed;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
@@ -136,6 +137,7 @@ impl Mover {
         }
     }
 
+    #[boxed]
     pub async fn pause(&self) -> Result<(), Error> {
         let pace = Pace {
             is_paused: true,
@@ -147,6 +149,7 @@ impl Mover {
     }
 
     /// Sends new uploads to the old store again. The worker copies back and ends the move.
+    #[boxed]
     pub async fn abort(
         &self,
         _: WriteAccess,

@@ -20,6 +20,7 @@ use roadstead_base::error::{outcome, with_causes};
 use roadstead_base::integrity::divergence;
 use roadstead_base::integrity::marker::{GuardError, StoreGuard, marker_of};
 use roadstead_base::runtime::byte_rate::RateLimiter;
+use roadstead_cluster::boxed;
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::{garbage, read};
 use roadstead_proto::Digest;
@@ -151,6 +152,7 @@ impl Verifier {
     ///
     /// # Errors
     /// Returns [`VerifyError`]. Findings that were already reported remain valid.
+    #[boxed]
     pub async fn run(
         &self,
         options: VerifyOptions,
@@ -160,6 +162,7 @@ impl Verifier {
     }
 
     /// Like [`Self::run`], but also returns the final report.
+    #[boxed]
     pub async fn report(
         &self,
         options: VerifyOptions,
@@ -186,6 +189,7 @@ impl Verifier {
 
     /// Reads the metadata archive back. Returns a description of any damage, and requests a repair
     /// if this node is the leader.
+    #[boxed]
     pub async fn check_archive(&self) -> Result<Option<String>, VerifyError> {
         let metadata = &self.tools.metadata;
         let marker = marker_of(&metadata.settings().await?);

@@ -1,5 +1,6 @@
 //! Keeps the replicated document equal to the leader's `policy.file`.
 
+use roadstead_cluster::boxed;
 use std::path::{Path, PathBuf};
 
 use roadstead_base::error::{RegistryError, with_causes};
@@ -18,6 +19,7 @@ use crate::{Policies, blocks, changes};
 
 impl Policies {
     /// Applies the document read from `path` if it differs, and adds an audit entry.
+    #[boxed]
     pub async fn apply_file(&self, path: &Path, mut document: Policy) -> Result<(), RegistryError> {
         let _turn = self.turn.lock().await;
         let current = self.current().await?.policy.unwrap_or_default();
@@ -45,6 +47,7 @@ impl Policies {
 
 /// Polls the file, and with it the key files that it names, until the node stops. Every node
 /// reports an invalid file, because any of them can become the leader.
+#[boxed]
 pub async fn watch(policies: Policies, path: PathBuf) {
     let status = policies.metadata.board().reload("policy.file");
     let mut changes = Changes::new(None);

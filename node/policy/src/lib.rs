@@ -12,6 +12,7 @@ mod preview;
 pub mod retention;
 pub mod usage;
 
+use roadstead_cluster::boxed;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -58,12 +59,14 @@ impl Policies {
     }
 
     /// The document in effect.
+    #[boxed]
     pub async fn current(&self) -> Result<StoredPolicy, RegistryError> {
         let stored = self.metadata.read(|view| policy::current(view)).await;
         stored.map_err(RegistryError::metadata)
     }
 
     /// Replaces the document with a validated one, and returns the revision in effect.
+    #[boxed]
     pub async fn replace(&self, document: Policy) -> Result<u64, RegistryError> {
         self.metadata
             .execute::<()>(Action::SetPolicy(document))

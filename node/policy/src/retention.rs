@@ -1,5 +1,6 @@
 //! Runs retention over all repositories, on a schedule or on request.
 
+use roadstead_cluster::boxed;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,6 +80,7 @@ impl Pass {
     }
 
     /// Like [`Self::next`], in the form of a preview.
+    #[boxed]
     pub async fn preview(&mut self) -> Result<Option<Vec<ExpiredTags>>, RegistryError> {
         let Some((repository, mut plan)) = self.next().await? else {
             return Ok(None);

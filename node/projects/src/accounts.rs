@@ -6,6 +6,7 @@ mod known_names;
 pub(crate) mod resets;
 pub mod robots;
 
+use roadstead_cluster::boxed;
 use std::iter::once;
 use std::mem::{replace, take};
 use std::sync::Arc;
@@ -206,6 +207,7 @@ impl Resources {
 
     /// Changes the password of the principal, who must know the current one. Guesses are limited like
     /// those at a login.
+    #[boxed]
     pub async fn change_password(
         &self,
         principal: &Principal,

@@ -5,6 +5,7 @@ mod markdown;
 use roadstead_auth::Principal;
 use roadstead_base::error::{OperationError, RegistryError};
 use roadstead_cluster::Metadata;
+use roadstead_cluster::boxed;
 use roadstead_cluster::metadata::content::description;
 use roadstead_cluster::metadata::limits::DESCRIPTION_BYTES_MAX;
 use roadstead_config::Action;
@@ -21,6 +22,7 @@ pub use self::markdown::to_html;
 use crate::ResourceError;
 
 /// Returns a description, which is empty if the repository has none.
+#[boxed]
 pub async fn get(
     metadata: &Metadata,
     principal: &Principal,
@@ -47,6 +49,7 @@ pub fn check_editor(principal: &Principal, name: &RepositoryName) -> Result<(), 
 
 /// Replaces a description, unless its version differs from `expected_version`. A blank text removes
 /// it.
+#[boxed]
 pub async fn set(
     _: WriteAccess,
     metadata: &Metadata,

@@ -4,6 +4,7 @@ mod account;
 mod holders;
 mod list;
 
+use roadstead_cluster::boxed;
 use std::sync::Arc;
 
 use roadstead_auth::access::explanation::{Question, Reason};
@@ -75,6 +76,7 @@ fn require_examiner(
 
 impl Resources {
     /// Explains the access to a repository. It names only projects whose access the principal may examine.
+    #[boxed]
     pub async fn explain(
         &self,
         principal: &Principal,

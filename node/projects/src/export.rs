@@ -5,6 +5,7 @@ pub mod reversal;
 #[cfg(test)]
 mod tests;
 
+use roadstead_cluster::boxed;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -26,6 +27,7 @@ use crate::plan::removal;
 use crate::{Operation, ResourceError, Resources, require};
 
 impl Resources {
+    #[boxed]
     pub async fn export_accounts(
         &self,
         principal: &Principal,
@@ -43,6 +45,7 @@ impl Resources {
     }
 
     /// Makes this site equal to an export. Either every change takes effect, or none does.
+    #[boxed]
     pub async fn apply_accounts(
         &self,
         principal: &Principal,
@@ -64,6 +67,7 @@ impl Resources {
 
     /// Makes this follower equal to its primary, and returns what it could not apply. Returns `None`
     /// if the transfer is outdated.
+    #[boxed]
     pub async fn follow(
         &self,
         export: AccountsExport,

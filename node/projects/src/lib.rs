@@ -15,6 +15,7 @@ pub mod project;
 mod queries;
 pub mod settings;
 
+use roadstead_cluster::boxed;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -156,6 +157,7 @@ impl Resources {
     }
 
     /// Creates, replaces and prunes resources. Either every change takes effect, or none does.
+    #[boxed]
     pub async fn apply(
         &self,
         principal: &Principal,
@@ -175,6 +177,7 @@ impl Resources {
 
     /// Creates or replaces one resource. Unlike [`Self::apply`], it fails if it can make none of
     /// the requested changes.
+    #[boxed]
     pub async fn put_document(
         &self,
         principal: &Principal,
@@ -193,6 +196,7 @@ impl Resources {
     }
 
     /// Deletes a resource, with what belongs to it and every membership that names it.
+    #[boxed]
     pub async fn delete(
         &self,
         principal: &Principal,

@@ -1,5 +1,6 @@
 //! Reads resources, without their secrets, together with what the configuration defines.
 
+use roadstead_cluster::boxed;
 use std::collections::BTreeMap;
 
 use prost::Message;
@@ -32,6 +33,7 @@ pub struct Summary {
 
 impl Resources {
     /// Lists the resources of one kind that the principal may read.
+    #[boxed]
     pub async fn list(
         &self,
         principal: &Principal,
@@ -83,6 +85,7 @@ impl Resources {
         })
     }
 
+    #[boxed]
     pub async fn get(
         &self,
         principal: &Principal,
@@ -148,6 +151,7 @@ impl Resources {
     }
 
     /// Lists the projects that the principal can see, and returns whether more follow.
+    #[boxed]
     pub async fn projects(
         &self,
         principal: &Principal,
@@ -165,6 +169,7 @@ impl Resources {
         Ok((page, visible.next().is_some()))
     }
 
+    #[boxed]
     pub async fn project(
         &self,
         principal: &Principal,

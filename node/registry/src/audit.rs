@@ -15,6 +15,7 @@ mod shares;
 mod tests;
 mod trimmer;
 
+use roadstead_cluster::boxed;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -193,6 +194,7 @@ impl Page {
 
 /// Searches a bounded range of the log, so a page may be empty without being the last. The name of
 /// a project selects all of its repositories.
+#[boxed]
 pub async fn search(
     metadata: &Metadata,
     filter: &Filter,
@@ -268,6 +270,7 @@ fn newest(view: &dyn View, mut start: u64, mut end: u64) -> Result<u64, Fault> {
 }
 
 /// Lists the changes of a tag.
+#[boxed]
 pub async fn tag_history(
     metadata: &Metadata,
     repository: &RepositoryName,
@@ -285,6 +288,7 @@ pub async fn tag_history(
 }
 
 /// What a tag pointed to before its current value or its deletion.
+#[boxed]
 pub async fn previous_digest(
     metadata: &Metadata,
     repository: &RepositoryName,
@@ -311,6 +315,7 @@ pub async fn previous_digest(
 }
 
 /// A manifest that the index `digest` lists and the repository does not contain.
+#[boxed]
 pub async fn missing_child(
     metadata: &Metadata,
     repository: &RepositoryName,
@@ -335,6 +340,7 @@ pub async fn missing_child(
 }
 
 /// Points a tag at a manifest that still exists and has no damaged blob.
+#[boxed]
 pub async fn restore_tag(
     _: WriteAccess,
     metadata: &Metadata,

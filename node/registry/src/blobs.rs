@@ -11,6 +11,7 @@ pub(crate) mod transfer;
 
 use roadstead_base::conditions::review;
 use roadstead_base::error::RegistryError;
+use roadstead_cluster::boxed;
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::read::{self, LinkedBlob};
 use roadstead_cluster::{CommandError, Seen};
@@ -48,6 +49,7 @@ impl Registry {
 
     /// Returns the size of a blob (end-2, `HEAD`). A client may rely on a successful `HEAD` for one
     /// grace period, so this renews the hold if less than that remains.
+    #[boxed]
     pub async fn stat_blob(
         &self,
         repository: &RepositoryName,
@@ -95,6 +97,7 @@ impl Registry {
     }
 
     /// Removes a blob from a repository (end-10).
+    #[boxed]
     pub async fn delete_blob(
         &self,
         repository: &RepositoryName,
@@ -124,6 +127,7 @@ impl Registry {
 impl Push<'_> {
     /// Links a blob from another repository (end-11). Returns `false` if there is none to link, in
     /// which case the client uploads it.
+    #[boxed]
     pub async fn mount_blob(
         &self,
         repository: &RepositoryName,

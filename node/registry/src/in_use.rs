@@ -8,6 +8,7 @@ pub mod report;
 mod resolve;
 pub mod trashed;
 
+use roadstead_cluster::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 
 use roadstead_auth::Principal;
@@ -73,12 +74,14 @@ fn describe(name: String, row: InUseSource) -> Source {
 }
 
 /// Returns a source.
+#[boxed]
 pub async fn find(metadata: &Metadata, name: &str) -> Result<Option<Source>, OperationError> {
     let row = metadata.read(|view| in_use::source(view, name)).await?;
     Ok(row.map(|row| describe(name.to_owned(), row)))
 }
 
 /// Returns all sources.
+#[boxed]
 pub async fn list(metadata: &Metadata) -> Result<Vec<Source>, OperationError> {
     let rows = metadata.read(|view| in_use::sources(view)).await?;
     Ok(rows
@@ -88,6 +91,7 @@ pub async fn list(metadata: &Metadata) -> Result<Vec<Source>, OperationError> {
 }
 
 /// Returns the stored images that a source reports, each as `REPOSITORY@DIGEST`.
+#[boxed]
 pub async fn images(metadata: &Metadata, name: String) -> Result<Vec<String>, OperationError> {
     let source = metadata.read(|view| in_use::source(view, &name)).await?;
     let (source, reader) = (source.ok_or_else(|| unknown(&name))?, metadata.clone());
@@ -115,6 +119,7 @@ pub async fn images(metadata: &Metadata, name: String) -> Result<Vec<String>, Op
 }
 
 /// Creates a source or replaces its settings. Its images stay.
+#[boxed]
 pub async fn bind(
     metadata: &Metadata,
     request: BindSourceRequest,
@@ -161,6 +166,7 @@ pub async fn bind(
 }
 
 /// Removes a source and the protection of its images.
+#[boxed]
 pub async fn forget(metadata: &Metadata, name: &str) -> Result<(), OperationError> {
     while !change::<Deletion>(metadata, name, Change::Forget(Forget {}))
         .await?

@@ -14,6 +14,7 @@ pub mod replicas;
 pub mod repositories;
 pub mod upload;
 
+use roadstead_cluster::boxed;
 use std::sync::Arc;
 
 pub use blobs::download::{Client, OpenBlob};
@@ -91,6 +92,7 @@ impl Registry {
     ///
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] if it is not.
+    #[boxed]
     pub async fn check_metadata(&self) -> Result<(), RegistryError> {
         self.check_owner()?;
         self.metadata
@@ -120,6 +122,7 @@ impl Registry {
     }
 
     /// Waits until nothing that was read from `repository` can be lost.
+    #[boxed]
     pub async fn confirm_listing(&self, repository: &RepositoryName) -> Result<(), RegistryError> {
         let confirmed = self.metadata.confirm_repository(repository.as_str());
         confirmed.await.map_err(RegistryError::metadata)

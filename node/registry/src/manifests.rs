@@ -10,6 +10,7 @@ mod signature_tags;
 use bytes::Bytes;
 use roadstead_base::conditions::review;
 use roadstead_base::error::RegistryError;
+use roadstead_cluster::boxed;
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::{CommandError, Seen, expect_outcome, read};
 use roadstead_proto::digest_tag::is_attachment_tag;
@@ -81,6 +82,7 @@ fn reference_unknown(reference: &Reference) -> RegistryError {
 impl Registry {
     /// Returns a manifest by tag or digest (end-3). The body is included only if it has at most
     /// `body_max` bytes.
+    #[boxed]
     pub async fn manifest(
         &self,
         repository: &RepositoryName,
@@ -150,6 +152,7 @@ impl Registry {
 
     /// Returns a manifest without its body (end-3, `HEAD`). A client may rely on a successful
     /// `HEAD`, so this renews an unreferenced manifest that is older than the grace period.
+    #[boxed]
     pub async fn stat_manifest(
         &self,
         repository: &RepositoryName,
@@ -203,6 +206,7 @@ impl Registry {
     }
 
     /// Deletes a tag, or a manifest with its tags (end-9).
+    #[boxed]
     pub async fn delete_manifest(
         &self,
         repository: &RepositoryName,
@@ -215,6 +219,7 @@ impl Registry {
 
     /// Like [`Self::delete_manifest`], for the cache and for replication rules.
     /// `storage.delete.enabled` restricts only clients. Denies the deletion of an image in use.
+    #[boxed]
     pub async fn delete_copy(
         &self,
         repository: &RepositoryName,
@@ -279,6 +284,7 @@ impl Push<'_> {
 
     /// Stores a manifest and sets `tags` (end-7). If `expected` is set, the body must have that
     /// digest.
+    #[boxed]
     pub async fn put_manifest(
         &self,
         provenance: Provenance,

@@ -3,6 +3,7 @@
 
 mod tally;
 
+use roadstead_cluster::boxed;
 use std::collections::VecDeque;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -76,6 +77,7 @@ impl Registry {
     }
 
     /// Writes the counts. They are kept if that fails.
+    #[boxed]
     pub async fn flush_counts(&self) -> Result<(), Error> {
         let (metadata, mut outbox) = (&self.metadata, self.meter.outbox.lock().await);
         outbox.send(metadata).await?;
@@ -95,6 +97,7 @@ impl Registry {
     }
 
     /// Writes the counts periodically, and the sizes daily, until Raft stops.
+    #[boxed]
     pub async fn run_meter(self) {
         let interval_ms = milliseconds(METER_FLUSH_INTERVAL);
         let interval = Duration::from_millis(bound("ROADSTEAD_USAGE_FLUSH_MS", interval_ms));

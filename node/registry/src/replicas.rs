@@ -3,6 +3,7 @@
 pub mod arrivals;
 pub mod listing;
 
+use roadstead_cluster::boxed;
 use std::collections::BTreeSet;
 
 use futures::future::join_all;
@@ -98,6 +99,7 @@ pub fn head(
 
 impl Registry {
     /// See [`retention::has_expired`].
+    #[boxed]
     pub async fn has_expired(
         &self,
         repository: &RepositoryName,
@@ -113,6 +115,7 @@ impl Registry {
     }
 
     /// Returns the present position, and what has changed since another.
+    #[boxed]
     pub async fn changes(&self, since: &str) -> Result<Changes, RegistryError> {
         self.check_metadata().await?;
         let since = since.to_owned();
@@ -127,6 +130,7 @@ impl Registry {
     }
 
     /// Returns the manifests that are absent, or have a blob that cannot be read.
+    #[boxed]
     pub async fn incomplete(
         &self,
         repository: &RepositoryName,
@@ -173,6 +177,7 @@ impl Registry {
     }
 
     /// Returns the tags and manifests that retention would remove now.
+    #[boxed]
     pub async fn expiring(
         &self,
         repository: &RepositoryName,
@@ -194,6 +199,7 @@ impl Registry {
     }
 
     /// Returns the blobs that a push must upload. Like a `HEAD`, it renews the holds of the others.
+    #[boxed]
     pub async fn missing_blobs(
         &self,
         repository: &RepositoryName,
@@ -213,6 +219,7 @@ impl Registry {
     }
 
     /// Returns whether the first byte of a blob can be read. Unlike a `HEAD`, this reaches the store.
+    #[boxed]
     pub async fn serves_blob(
         &self,
         repository: &RepositoryName,

@@ -5,6 +5,7 @@ pub(crate) mod repository_actor;
 mod visibility;
 mod write_order;
 
+use roadstead_cluster::boxed;
 use std::time::Duration;
 
 use roadstead_base::conditions::review;
@@ -21,6 +22,7 @@ use crate::limits::{DELETIONS_RESUMED, DELETIONS_SCAN_INTERVAL};
 use crate::{WriteAccess, finish_deletion};
 
 /// Lists up to `limit` repositories after `last`, including those being deleted.
+#[boxed]
 pub async fn list(
     metadata: &Metadata,
     last: &str,
@@ -35,6 +37,7 @@ pub async fn list(
 
 /// Waits until nothing that was read for an operator's listing can be lost. A full store is the
 /// exception, because the operator needs these listings to choose what to delete.
+#[boxed]
 pub async fn confirm_overview(metadata: &Metadata) -> Result<(), RegistryError> {
     match metadata.confirm_registry().await {
         Err(roadstead_cluster::Error::Unarchived { full: Some(_), .. }) => Ok(()),
@@ -60,6 +63,7 @@ pub struct Deletion {
 impl Deletion {
     /// Starts the deletion, or joins one in progress. The repository then reads as absent. With
     /// `purge`, its content skips the trash.
+    #[boxed]
     pub async fn begin(
         _: WriteAccess,
         metadata: Metadata,

@@ -6,6 +6,7 @@
 //!
 //! Ownership of an upload is decided in `apply`, and the session actor serializes its requests.
 
+use roadstead_cluster::boxed;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -233,6 +234,7 @@ impl Tools {
 
 impl Upload {
     /// Records a new upload (end-4). Nothing is written to the store yet.
+    #[boxed]
     pub async fn begin(
         tools: &Tools,
         repository: &RepositoryName,
@@ -280,6 +282,7 @@ impl Upload {
     }
 
     /// Appends the data of a chunk. If the body is interrupted, the bytes received so far are kept.
+    #[boxed(?Send)]
     pub async fn append(&mut self, chunk: Chunk) -> Result<(), UploadError> {
         let Chunk {
             start,
@@ -425,6 +428,7 @@ impl Upload {
     }
 
     /// Makes all received data durable, records it, and returns the offset to report to the client.
+    #[boxed(?Send)]
     pub async fn acknowledge(&mut self) -> Result<u64, UploadError> {
         if self.offset != self.acknowledged.offset {
             self.checkpoint().await?;
@@ -491,6 +495,7 @@ impl Upload {
 
     /// Finishes the object and, if it matches `digest`, links it as a blob of the repository
     /// (end-6).
+    #[boxed(?Send)]
     pub async fn commit(mut self, digest: &Digest) -> Result<(), RegistryError> {
         let hasher = self.hasher.take();
         let hasher = hasher.filter(|hasher| hasher.algorithm() == digest.algorithm());

@@ -3,6 +3,7 @@
 mod parts;
 mod uploads;
 
+use roadstead_cluster::boxed;
 use std::ops::Range;
 
 use bytes::{Buf, Bytes};
@@ -52,6 +53,7 @@ impl Client {
     }
 
     /// Sends only a `HEAD`, which Roadstead answers with 404 for a damaged blob.
+    #[boxed]
     pub async fn head_size(
         &self,
         name: &RepositoryName,
@@ -63,6 +65,7 @@ impl Client {
 
     /// Confirms that a blob exists, and returns its size if the registry states it. Only a `GET`
     /// decides that it is absent, because some registries refuse `HEAD` for a blob that they serve.
+    #[boxed]
     pub async fn blob_size(
         &self,
         name: &RepositoryName,
@@ -91,6 +94,7 @@ impl Client {
     }
 
     /// Whether a push can omit the blob. In doubt, it cannot.
+    #[boxed]
     pub async fn has_intact_blob(
         &self,
         name: &RepositoryName,
@@ -103,6 +107,7 @@ impl Client {
     }
 
     /// Whether the first byte of a blob can be downloaded, and the blob is no shorter than `declared`.
+    #[boxed]
     pub async fn serves_blob(
         &self,
         name: &RepositoryName,
@@ -121,6 +126,7 @@ impl Client {
     }
 
     /// `declared` is the size in a manifest, which applies if the registry states none.
+    #[boxed]
     pub async fn blob(
         &self,
         name: &RepositoryName,
@@ -143,6 +149,7 @@ impl Client {
     }
 
     /// A part of a blob, which must not be empty. `None` if the registry ignores `Range`.
+    #[boxed]
     pub async fn blob_range(
         &self,
         name: &RepositoryName,

@@ -2,6 +2,7 @@
 
 use futures::TryStreamExt;
 use reqwest::StatusCode;
+use roadstead_cluster::boxed;
 use roadstead_proto::digest_tag::is_attachment_tag;
 use roadstead_proto::rpc::replication::TestStep as Step;
 use roadstead_proto::rpc::replication::test_step::Verdict;
@@ -72,7 +73,8 @@ fn advice(error: &Error) -> &'static str {
 
 impl Client {
     /// Runs the steps in order, and stops at a failure that later steps depend on.
-    pub async fn diagnose(&self, subject: Subject<'_>) -> Vec<Step> {
+    #[boxed]
+    pub async fn diagnose<'a>(&'a self, subject: Subject<'a>) -> Vec<Step> {
         let mut steps = Vec::new();
         if let Err(step) = Box::pin(self.run_steps(subject, &mut steps)).await {
             steps.push(step);

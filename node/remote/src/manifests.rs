@@ -3,6 +3,7 @@
 mod fallbacks;
 mod referrers;
 
+use roadstead_cluster::boxed;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
@@ -193,6 +194,7 @@ impl Client {
     }
 
     /// Uses `HEAD`, which does not count against Docker Hub's pull limit.
+    #[boxed]
     pub async fn resolve(
         &self,
         name: &RepositoryName,
@@ -211,6 +213,7 @@ impl Client {
     }
 
     /// Resolves a reference that the client is about to push.
+    #[boxed]
     pub async fn resolve_target(
         &self,
         name: &RepositoryName,
@@ -221,6 +224,7 @@ impl Client {
     }
 
     /// Returns `None` for no, and if the registry does not answer such questions.
+    #[boxed]
     pub async fn ask_gate(
         &self,
         question: Question,
@@ -233,6 +237,7 @@ impl Client {
     }
 
     /// Whether a Roadstead site has itself moved a tag away from this digest.
+    #[boxed]
     pub async fn has_replaced(
         &self,
         name: &RepositoryName,
@@ -258,6 +263,7 @@ impl Client {
     }
 
     /// Like [`Self::ask_gate`] with [`Question::Stopped`], for an image that has yet to be pushed.
+    #[boxed]
     pub async fn offer(
         &self,
         name: &RepositoryName,
@@ -294,6 +300,7 @@ impl Client {
     }
 
     /// Makes a Roadstead site count a tag as pulled.
+    #[boxed]
     pub async fn report_pull(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error> {
         let mut call = self.manifest_call(Method::HEAD, name, &Reference::Tag(tag.clone()));
         call.headers.push((PULLED, "true".to_owned()));
@@ -301,6 +308,7 @@ impl Client {
     }
 
     /// Whether the retention of a Roadstead site removed this push of a tag.
+    #[boxed]
     pub async fn has_expired(
         &self,
         name: &RepositoryName,
@@ -319,6 +327,7 @@ impl Client {
         }
     }
 
+    #[boxed]
     pub async fn manifest(
         &self,
         name: &RepositoryName,
@@ -352,6 +361,7 @@ impl Client {
     /// Whether the registry itself reports a manifest as unknown. A bare 404 is not enough to
     /// delete a copy: a gateway returns that when it has lost its backend. Roadstead does so unless
     /// it has a record of a deletion after `copy_unix_ms`.
+    #[boxed]
     pub async fn confirms_absence(
         &self,
         name: &RepositoryName,
@@ -382,6 +392,7 @@ impl Client {
     }
 
     /// Without `times`, a Roadstead site treats the manifest as a client's push.
+    #[boxed]
     pub async fn put_copy(
         &self,
         name: &RepositoryName,
@@ -425,6 +436,7 @@ impl Client {
     }
 
     /// Fails if the reference does not exist.
+    #[boxed]
     pub async fn delete_existing(
         &self,
         name: &RepositoryName,
@@ -447,6 +459,7 @@ impl Client {
     }
 
     /// Deletes a manifest, or a tag without its manifest.
+    #[boxed]
     pub async fn delete_copy(
         &self,
         name: &RepositoryName,

@@ -4,6 +4,7 @@ mod lists;
 pub(crate) mod response;
 pub(crate) mod window;
 
+use roadstead_cluster::boxed;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -229,11 +230,13 @@ impl Client {
     }
 
     /// Whether the registry responds to `/v2/`. Sends no credentials.
+    #[boxed]
     pub async fn is_reachable(&self) -> bool {
         matches!(self.ping(None).await, Ok(it) if matches!(it.status().as_u16(), 200 | 401))
     }
 
     /// Whether the registry challenges a client without credentials.
+    #[boxed]
     pub async fn has_sign_in(&self) -> Result<bool, Error> {
         let response = self.ping(None).await?;
         if self.is_refusal(&response) {

@@ -7,6 +7,7 @@
 pub(crate) mod coverage;
 mod image;
 
+use roadstead_cluster::boxed;
 use std::collections::{BTreeSet, HashSet};
 
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
@@ -48,6 +49,7 @@ pub fn describe(result: &Comparison) -> String {
 
 impl Rule {
     /// Sends each finding and then a summary, which it also stores.
+    #[boxed]
     pub async fn check(
         &self,
         listener: mpsc::Sender<Finding>,

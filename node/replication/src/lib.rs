@@ -15,6 +15,7 @@ mod simulation;
 mod site;
 pub mod workers;
 
+use roadstead_cluster::boxed;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -133,6 +134,7 @@ pub fn clients(config: &Replication) -> Result<Vec<Arc<Client>>, String> {
 }
 
 /// Gives new rules a cursor, so that they see every deletion that this node accepts.
+#[boxed]
 pub async fn register(
     config: &Replication,
     metadata: &Metadata,
@@ -241,6 +243,7 @@ impl Replicator {
     }
 
     /// The progress of every rule that any node has registered.
+    #[boxed]
     pub async fn status(&self) -> Result<Vec<RuleStatus>, roadstead_cluster::Error> {
         self.metadata.read(|view| self.read_status(view)).await
     }
@@ -300,6 +303,7 @@ impl Replicator {
     }
 
     /// Deletes a rule's cursor. Returns whether it existed.
+    #[boxed]
     pub async fn forget(&self, rule: &str) -> Result<bool, roadstead_cluster::Error> {
         let exists = self.status().await?.iter().any(|it| it.name == rule);
         if exists {

@@ -1,5 +1,6 @@
 //! Tests an upstream or the remote registry of a rule, whether in a node or from a file.
 
+use roadstead_cluster::boxed;
 use std::str::FromStr;
 
 use roadstead_config::{Direction, Remote, ReplicationRule, Upstream};
@@ -53,6 +54,7 @@ impl Remotes {
         Ok(self)
     }
 
+    #[boxed]
     pub async fn test(&self, image: Option<Image>) -> Result<Vec<TestStep>, String> {
         let mut steps = Vec::new();
         for upstream in &self.upstreams {

@@ -5,6 +5,7 @@ mod follow;
 pub(crate) mod pass;
 pub mod resume;
 
+use roadstead_cluster::boxed;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -52,6 +53,7 @@ pub(crate) async fn run(rule: Arc<Rule>, feed: Feed) {
 
 impl Rule {
     /// Compares both sites and repairs the target. Failures to copy are reported as changes.
+    #[boxed]
     pub async fn reconcile(
         &self,
         is_dry_run: bool,

@@ -1,6 +1,7 @@
 //! A restore that an operator requested, as opposed to the one at each start of a node without a
 //! data directory. It is previewed first, and it makes push rules wait.
 
+use roadstead_cluster::boxed;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -63,6 +64,7 @@ struct Session<'a> {
 }
 
 /// Lists the restore points in the store.
+#[boxed]
 pub async fn list(config: &NodeConfig) -> Result<Vec<Span>, RecoveryError> {
     let store = open_main(config).await?;
     let marker = read_marker(store.as_ref()).await?;
@@ -112,6 +114,7 @@ pub async fn from_backup(
 }
 
 /// Restores the archived state at a time, or the latest one.
+#[boxed]
 pub async fn from_archive(
     request: &Request<'_>,
     at_unix_ms: Option<u64>,

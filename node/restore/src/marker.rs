@@ -4,6 +4,7 @@
 //! in the store itself: the archive, heartbeats, or objects that the metadata references. Only
 //! the operator can tell that an empty store replaces a lost one.
 
+use roadstead_cluster::boxed;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -64,6 +65,7 @@ pub enum Error {
 type Pieces = BoxStream<'static, io::Result<BackupPiece>>;
 
 /// Returns the marker, and whether it had to be written. An intact marker is never replaced.
+#[boxed]
 pub async fn repair(
     config: &NodeConfig,
     backup: Option<&Path>,

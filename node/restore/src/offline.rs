@@ -3,6 +3,7 @@
 //! A job's configuration often differs from the service's, which may get settings from its
 //! environment. The job must not impose it on the cluster or take the service's place.
 
+use roadstead_cluster::boxed;
 use std::path::Path;
 use std::time::Duration;
 
@@ -27,6 +28,7 @@ pub struct Prepared {
 
 /// Changes `config` so that the node does only what the command asks of it. For a dry run, the node
 /// gets a copy of the metadata and writes nothing to the store.
+#[boxed]
 pub async fn prepare(config: &mut NodeConfig, is_dry_run: bool) -> Result<Prepared, Source> {
     disable_background_work(config);
     if !is_dry_run {

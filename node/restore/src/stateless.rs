@@ -1,5 +1,6 @@
 //! Startup of a single node without a data directory, whose metadata lives in the archive.
 
+use roadstead_cluster::boxed;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -27,6 +28,7 @@ use crate::{RestoreError, recovery};
 
 /// Restores the archive into `datadir`, if that loses no acknowledged write. Does nothing on an
 /// unused store.
+#[boxed]
 pub async fn restore(
     config: &NodeConfig,
     datadir: &Path,
@@ -67,6 +69,7 @@ async fn reset(store: &dyn BlobStore) -> Result<(), RecoveryError> {
 }
 
 /// Starts this node's timeline, so that the first push does not wait for a base.
+#[boxed]
 pub async fn claim(
     metadata: Metadata,
     store: Arc<dyn BlobStore>,
@@ -115,6 +118,7 @@ async fn load_restore_time(guard: &StoreGuard) -> Result<(), archive::Error> {
 }
 
 /// Runs the verification that garbage collection waits for after a restore.
+#[boxed]
 pub async fn verify(metadata: Metadata, verifier: Verifier, metrics: Arc<Metrics>) {
     // The store may not have been taken over yet.
     while metadata.archive().awaits_comparison() {

@@ -4,6 +4,7 @@
 //! marker is not its own and the archive accepts nothing, so it acknowledges no write and has no
 //! outside effect.
 
+use roadstead_cluster::boxed;
 use std::sync::Arc;
 
 use roadstead_base::error::with_causes;
@@ -44,6 +45,7 @@ impl Takeover {
     }
 
     /// Completes when the archive is this node's. Halts the node if another one was faster.
+    #[boxed]
     pub async fn finish(self, context: Context) {
         let metadata = &context.metadata;
         let attempts = async {

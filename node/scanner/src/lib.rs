@@ -16,6 +16,7 @@ mod scan;
 mod trivy_cache;
 mod workspace;
 
+use roadstead_cluster::boxed;
 use std::cell::{Cell, RefCell};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -80,6 +81,7 @@ pub struct Worker {
 
 impl Worker {
     /// Checks the settings, without contacting the registry.
+    #[boxed(?Send)]
     pub async fn new(settings: Settings) -> Result<Self, String> {
         let workspace = Workspace::create()
             .map_err(|error| format!("cannot create a temporary directory; set TMPDIR: {error}"))?;

@@ -5,6 +5,7 @@ use roadstead_base::error::{RegistryError, with_causes};
 use roadstead_base::integrity::ownership;
 use roadstead_base::integrity::ownership::Refusal;
 use roadstead_base::runtime::task::spawn_blocking;
+use roadstead_cluster::boxed;
 use roadstead_cluster::metadata::pair::{self, accounts, queue};
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::resources::export;
@@ -86,6 +87,7 @@ pub(crate) fn is_following(pair: &Pair) -> bool {
 
 impl Sites {
     /// Returns the pair, if this is the other site's secret.
+    #[boxed]
     pub async fn admit(&self, secret: &[u8]) -> Result<Pair, RegistryError> {
         let hash = Sha256::digest(secret);
         let pair = self.pair().await.map_err(RegistryError::metadata)?;
@@ -94,6 +96,7 @@ impl Sites {
     }
 
     /// Answers the site that [`Self::admit`] has admitted.
+    #[boxed]
     pub async fn answer(
         &self,
         pair: Pair,

@@ -4,6 +4,7 @@
 //! before either raises it, and the follower raises it first.
 
 use roadstead_base::error::OperationError;
+use roadstead_cluster::boxed;
 use roadstead_cluster::metadata::{level, pair};
 use roadstead_proto::rpc::sites::{Pair, Report, Role, SiteRequest};
 
@@ -56,6 +57,7 @@ fn objection(pair: &Pair, wanted: u64) -> Option<String> {
 
 impl Sites {
     /// Refuses a raise of the feature level that could break the pair. It contacts the other site.
+    #[boxed]
     pub async fn check_raise(&self, wanted: u64) -> Result<(), OperationError> {
         let is_paired = self.pair().await?.is_some();
         let supported = self.metadata.feature_level_max();

@@ -12,6 +12,7 @@ mod report;
 mod status;
 mod workers;
 
+use roadstead_cluster::boxed;
 use std::sync::Arc;
 
 use roadstead_base::error::OperationError;
@@ -69,6 +70,7 @@ impl Sites {
 
     /// Completes once this node knows what the other site has revoked while it was down, or has found
     /// that site silent. No login may be accepted before.
+    #[boxed]
     pub async fn started(&self) {
         if !self.has_started.initialized() {
             Box::pin(self.has_started.wait()).await;
@@ -121,6 +123,7 @@ impl Sites {
     }
 
     /// Returns the status, without the registry's URL.
+    #[boxed]
     pub async fn status(&self) -> Result<SiteStatus, OperationError> {
         let (pair, found) = self.assess().await?.unwrap_or_default();
         let first = (self.metadata).read_local(|view| read::repositories(view, None, 1))?;

@@ -4,6 +4,7 @@ use roadstead_auth::Principal;
 use roadstead_auth::accounts::robots::site_username;
 use roadstead_base::error::OperationError;
 use roadstead_base::net::agent::REPLICATION_AGENT;
+use roadstead_cluster::boxed;
 use roadstead_config::ReplicationRule;
 use roadstead_config::resources::settings;
 use roadstead_projects::ResourceError;
@@ -51,6 +52,7 @@ async fn test_connection(rule: &ReplicationRule, cluster_id: &str) -> Result<(),
 }
 
 impl Sites {
+    #[boxed]
     pub async fn join(
         &self,
         principal: &Principal,
@@ -148,6 +150,7 @@ impl Sites {
         Ok(adopted.map_or(format!("to-{other}"), |it| it.name))
     }
 
+    #[boxed]
     pub async fn leave(&self) -> Result<UnpairSiteResponse, OperationError> {
         let mut response = UnpairSiteResponse::default();
         if let Some(pair) = self.pair().await? {

@@ -1,6 +1,7 @@
 //! Makes this site the primary.
 
 use roadstead_base::error::OperationError;
+use roadstead_cluster::boxed;
 use roadstead_cluster::metadata::pair;
 use roadstead_proto::rpc::sites::change_pair::Change;
 use roadstead_proto::rpc::sites::{
@@ -73,6 +74,7 @@ fn refusal_for_level(pair: &Pair, own: &Report) -> Option<Step> {
 }
 
 impl Sites {
+    #[boxed]
     pub async fn promote(
         &self,
         request: PromoteSiteRequest,

@@ -83,7 +83,7 @@ impl<'a> Editor<'a> {
         );
         // A separate task, so that a proxy's timeout does not stop the restore of a large repository.
         let gate = Some(self.shared.gate.clone());
-        let work = async move { trash::restore(access, &metadata, gate, &target, |_| ()).await };
+        let work = async move { trash::restore(access, &metadata, gate, &target, &|_| ()).await };
         let totals = spawn_local(RequestContext::current().scope(work)).await;
         Ok(totals.map_err(OperationError::from)??)
     }
@@ -95,7 +95,7 @@ impl<'a> Editor<'a> {
         let metadata = registry.metadata().clone();
         let (gate, principal) = (Some(self.shared.gate.clone()), self.principal.clone());
         let work = async move {
-            trash::restore_run(access, &metadata, gate, &principal, run, |_| ()).await
+            trash::restore_run(access, &metadata, gate, &principal, run, &|_| ()).await
         };
         let totals = spawn_local(RequestContext::current().scope(work)).await;
         Ok(totals.map_err(OperationError::from)??)

@@ -16,6 +16,7 @@ mod limits;
 pub mod metrics;
 mod pace;
 
+use roadstead_cluster::boxed;
 use std::sync::Arc;
 
 use roadstead_base::integrity::ownership;
@@ -95,6 +96,7 @@ impl Endpoints {
     }
 
     /// Gives new endpoints a cursor. Must finish before the node accepts changes.
+    #[boxed]
     pub async fn register(&self, metadata: &Metadata) -> Result<(), Error> {
         for endpoint in &self.0 {
             open_cursor(metadata, endpoint.name()).await?;
@@ -229,12 +231,14 @@ impl Notifier {
     }
 
     /// The backlog of every endpoint that any node has registered.
+    #[boxed]
     pub async fn backlogs(&self) -> Result<Vec<Backlog>, Error> {
         let read = |view: &dyn View| backlog::read(view, &self.endpoints.get());
         Ok(self.metadata.read(read).await?)
     }
 
     /// The most recent deliveries to an endpoint, newest first. It does not check access.
+    #[boxed]
     pub async fn deliveries(&self, name: &str) -> Result<Vec<Delivery>, Error> {
         let cursor = cursor_name(name);
         let read = |view: &dyn View| {
@@ -248,6 +252,7 @@ impl Notifier {
     }
 
     /// Sends a test event and returns the response status. It does not check access.
+    #[boxed]
     pub async fn test(&self, name: &str) -> Result<u16, Error> {
         if self.find(name).is_none_or(|it| it.version.is_some()) {
             // The resource may have been changed through another node.
@@ -272,6 +277,7 @@ impl Notifier {
 
     /// Skips the oldest pending event or `all` of them. Returns how many were skipped, and the event
     /// if it was one.
+    #[boxed]
     pub async fn skip(&self, name: &str, all: bool) -> Result<(u64, Option<Event>), Error> {
         let backlog = self
             .backlogs()

@@ -111,7 +111,7 @@ impl Trash for Service {
                     member.require_restore(&target.repository)?;
                 }
                 Ok(self.stream(|client| async move {
-                    trash::restore(access, &metadata, gate, &target, |it| client.send(it)).await
+                    trash::restore(access, &metadata, gate, &target, &|it| client.send(it)).await
                 }))
             }
 
@@ -119,7 +119,7 @@ impl Trash for Service {
                 audit::arguments(format!("run={run}"));
                 Ok(self.stream(|client| async move {
                     let principal = member.map_or(Principal::UNRESTRICTED, |it| it.principal);
-                    trash::restore_run(access, &metadata, gate, &principal, run, |it| {
+                    trash::restore_run(access, &metadata, gate, &principal, run, &|it| {
                         client.send(it)
                     })
                     .await
@@ -139,7 +139,8 @@ impl Trash for Service {
         let access = (!dry_run).then(|| self.tools.write_access()).transpose()?;
         let replicas = self.replicator.describe_copies(target.repository.as_str());
         Ok(self.stream(|client| async move {
-            let mut totals = trash::purge(access, &metadata, &target, |it| client.send(it)).await?;
+            let mut totals =
+                trash::purge(access, &metadata, &target, &|it| client.send(it)).await?;
             totals.survivors.extend(replicas);
             Ok(totals)
         }))

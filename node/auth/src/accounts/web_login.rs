@@ -8,6 +8,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{Algorithm, get_current_timestamp};
 use roadstead_base::error::RegistryError;
+use roadstead_cluster::boxed;
 use roadstead_proto::rpc::metadata::change_account::{Change, SignIn};
 use roadstead_proto::rpc::state::{Account, Credential};
 use serde::Deserialize;
@@ -120,6 +121,7 @@ impl<'a> WebLogin<'a> {
     /// Returns a code for the user of a browser's session, or `None` if `secret` is not one.
     ///
     /// The CLI's sessions do not count, or they could renew each other without a sign-in.
+    #[boxed]
     pub async fn confirm(
         &self,
         secret: &[u8],
@@ -145,6 +147,7 @@ impl<'a> WebLogin<'a> {
         self.issuer.sign(&claims).map(Some)
     }
 
+    #[boxed]
     pub async fn check(&self, code: &str, verifier: &str) -> Result<Confirmation, CodeError> {
         let claims = self.decode(code).await?;
         if claims.challenge != challenge_of(verifier) {
@@ -179,6 +182,7 @@ impl<'a> WebLogin<'a> {
     }
 
     /// Starts the CLI's session and returns its secret.
+    #[boxed]
     pub async fn redeem(&self, confirmation: &Confirmation) -> Result<String, CodeError> {
         let Confirmation { claims, holder } = confirmation;
         let (accounts, user) = (self.accounts, &holder.user.name);

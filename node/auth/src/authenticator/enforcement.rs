@@ -4,6 +4,7 @@
 //! A node decides once, when it starts. Nodes that are already running therefore keep serving while
 //! authentication is enabled node by node.
 
+use roadstead_cluster::boxed;
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
@@ -70,6 +71,7 @@ pub fn requires_certificates(config: &NodeConfig) -> bool {
 }
 
 /// Whether this node may serve clients. If not, it logs why and reports it to other members.
+#[boxed]
 pub async fn may_serve(
     config: &NodeConfig,
     datadir: &Path,
@@ -140,6 +142,7 @@ fn remember(datadir: &Path, requires_login: bool) {
 }
 
 /// Runs [`logged_requirement`] on this node's state.
+#[boxed]
 pub async fn search_log(metadata: &Metadata) -> Result<Option<bool>, String> {
     let metadata = metadata.clone();
     let found = spawn_blocking(move || metadata.read_local(logged_requirement)).await;

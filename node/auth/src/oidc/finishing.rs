@@ -3,6 +3,7 @@
 //! A client logs in again with the same ID token whenever its registry token expires, and a CI job
 //! cannot give it a new one in the middle of a push.
 
+use roadstead_cluster::boxed;
 use std::sync::Arc;
 
 use jsonwebtoken::dangerous::insecure_decode_claims;
@@ -90,6 +91,7 @@ impl Principal {
     }
 
     /// Remembers an upload, if an ID token that is still valid begins it.
+    #[boxed]
     pub async fn record_upload(
         &self,
         metadata: &Metadata,

@@ -3,6 +3,7 @@
 //! The state, nonce and code verifier are all derived from one random seed that the browser keeps
 //! in a cookie. Any node can therefore finish the flow, and starting one stores nothing.
 
+use roadstead_cluster::boxed;
 use std::sync::Arc;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
@@ -76,6 +77,7 @@ impl Oidc {
     }
 
     /// Returns the seed of a new sign-in, which records whether it asks for offline access.
+    #[boxed]
     pub async fn new_seed(&self, wants_offline: bool) -> Result<String, RegistryError> {
         let discovered = self.discovery.current().await?;
         let published = discovered.document.scopes_supported.as_deref();
@@ -88,6 +90,7 @@ impl Oidc {
     }
 
     /// Where to send the browser.
+    #[boxed]
     pub async fn start(&self, seed: &str, redirect_uri: &str) -> Result<Url, RegistryError> {
         let discovered = self.discovery.current().await?;
         let mut url =
@@ -115,6 +118,7 @@ impl Oidc {
     }
 
     /// Redeems a code. Returns `None` if the sign-in must be repeated without offline access.
+    #[boxed]
     pub async fn finish(
         &self,
         seed: &str,

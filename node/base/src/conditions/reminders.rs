@@ -1,5 +1,6 @@
 //! Webhook notices that repeat while their cause lasts, and when an expiry is such a cause.
 
+use roadstead_cluster::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -29,6 +30,7 @@ pub struct Reminders(BTreeMap<String, Instant>);
 
 impl Reminders {
     /// Records the notices that are due. `current` has all causes that exist, each with its own key.
+    #[boxed]
     pub async fn send(
         &mut self,
         metadata: &Metadata,

@@ -4,6 +4,7 @@
 //! a fence: it detects a node that was given another cluster's store or an empty one.
 
 use futures::StreamExt;
+use roadstead_cluster::boxed;
 use roadstead_cluster::{FEATURE_LEVEL, Metadata, OpenError, TlsError, milliseconds, read};
 use roadstead_crash::bound;
 use roadstead_proto::rpc::metadata::command::Action;
@@ -104,6 +105,7 @@ impl QuorumError for BootstrapError {
 /// # Errors
 /// Returns [`BootstrapError::StoreInUse`] or [`BootstrapError::StoreUnmarked`] if the store is not
 /// empty.
+#[boxed]
 pub async fn check_fresh(store: &dyn BlobStore) -> Result<(), BootstrapError> {
     check_unmarked(store).await?;
     // A registry that has only imported content or manifests has an archive, but no objects.
@@ -131,6 +133,7 @@ async fn check_unmarked(store: &dyn BlobStore) -> Result<(), BootstrapError> {
 }
 
 /// Bootstraps the cluster if there is none, and checks that the store and the metadata belong together.
+#[boxed]
 pub async fn resume_or_bootstrap(
     metadata: &Metadata,
     store: &dyn BlobStore,
@@ -147,6 +150,7 @@ pub async fn resume_or_bootstrap(
 }
 
 /// Registers this run of the node with the cluster.
+#[boxed]
 pub async fn start_node(metadata: &Metadata, settings: &Settings) -> Result<(), BootstrapError> {
     metadata.set_bootstrapped(&settings.cluster_id, settings.incarnation);
     let start = StartNode {
@@ -174,6 +178,7 @@ async fn bootstrap(metadata: &Metadata) -> Result<Settings, BootstrapError> {
 }
 
 /// Writes the marker the first time, and requires it from then on.
+#[boxed]
 pub async fn ensure_marker(
     metadata: &Metadata,
     store: &dyn BlobStore,

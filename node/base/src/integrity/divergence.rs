@@ -7,6 +7,7 @@
 //! that another cluster has continued from the same metadata. GC is then suspended until an
 //! operator has verified the metadata against the store.
 
+use roadstead_cluster::boxed;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -33,6 +34,7 @@ use crate::runtime::leader::LeaderWorker;
 /// # Errors
 /// Returns [`CollectionError`] if the metadata or the store is unavailable, or the store belongs to
 /// another cluster.
+#[boxed]
 pub async fn compare(guard: &StoreGuard) -> Result<(Settings, Vec<ObjectKey>), CollectionError> {
     let metadata = guard.metadata();
     let found = list_all(guard.store()).await?;
@@ -93,6 +95,7 @@ async fn list_all(store: &dyn BlobStore) -> Result<Vec<ObjectKey>, StoreError> {
 ///
 /// # Errors
 /// Fails if the store cannot be listed.
+#[boxed]
 pub async fn heartbeats_of(
     store: &dyn BlobStore,
     marker: &Marker,
@@ -105,6 +108,7 @@ pub async fn heartbeats_of(
 }
 
 /// Returns the highest heartbeat written under `marker`, or 0.
+#[boxed]
 pub async fn last_heartbeat(store: &dyn BlobStore, marker: &Marker) -> Result<u64, StoreError> {
     let keys = heartbeats_of(store, marker).await?;
     let numbers = keys
@@ -118,6 +122,7 @@ pub async fn last_heartbeat(store: &dyn BlobStore, marker: &Marker) -> Result<u6
 ///
 /// # Errors
 /// Returns [`CollectionError`] if deleting is not safe.
+#[boxed]
 pub async fn allow_delete(guard: &StoreGuard) -> Result<(), CollectionError> {
     let (settings, _keys) = compare(guard).await?;
     Ok(super::ownership::check_settings(&settings)?)
@@ -134,6 +139,7 @@ pub fn interval() -> Duration {
 ///
 /// # Errors
 /// See [`compare`]. The next heartbeat makes up for a failed one.
+#[boxed]
 pub async fn write_heartbeat(guard: &StoreGuard) -> Result<(), CollectionError> {
     let (settings, previous) = compare(guard).await?;
     // Use a random step. Two clusters that write at the same moment would not detect each other if
@@ -171,6 +177,7 @@ fn prefix(settings: &Settings) -> String {
 ///
 /// # Errors
 /// Returns [`CollectionError`] if the proposal fails or is refused.
+#[boxed]
 pub async fn change_settings(
     metadata: &Metadata,
     change: ChangeSettings,

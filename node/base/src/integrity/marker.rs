@@ -7,6 +7,7 @@
 //! A marker with a higher incarnation is different: it proves that the cluster was restored
 //! elsewhere, so this node serves nothing until it sees its own marker again.
 
+use roadstead_cluster::boxed;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
 
@@ -111,6 +112,7 @@ impl StoreGuard {
     ///
     /// # Errors
     /// Returns [`GuardError`], in which case nothing may be deleted.
+    #[boxed]
     pub async fn recheck(&self) -> Result<Settings, GuardError> {
         let settings = self.metadata.settings().await?;
         let own = Uuid::try_parse(&settings.cluster_id).ok();
@@ -175,6 +177,7 @@ impl StoreGuard {
     }
 
     /// Checks only whether the cluster was restored elsewhere, which needs no quorum.
+    #[boxed]
     pub async fn recheck_without_quorum(&self) {
         if let Ok(Some(marker)) = self.store.read_marker().await {
             fence_if_superseded(&self.metadata, marker);

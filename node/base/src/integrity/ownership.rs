@@ -2,6 +2,7 @@
 //! retention, cache eviction and deletes. A restored, copied or rolled-back node fails it until it
 //! is verified.
 
+use roadstead_cluster::boxed;
 use roadstead_cluster::{Metadata, StoreCheck, read};
 use roadstead_proto::rpc::state::Settings;
 use tokio::time::{sleep, timeout};
@@ -40,6 +41,7 @@ impl From<Refusal> for CollectionError {
 }
 
 /// Checks that this node may act. It contacts neither the store nor other nodes.
+#[boxed]
 pub async fn check(metadata: &Metadata) -> Result<(), Refusal> {
     // Wait for the store check before reading the settings, because it records a divergence in
     // them.
@@ -66,6 +68,7 @@ pub fn check_settings(settings: &Settings) -> Result<(), Refusal> {
 }
 
 /// Completes when [`check`] passes.
+#[boxed]
 pub async fn wait(metadata: &Metadata) {
     while check(metadata).await.is_err() {
         sleep(OWNERSHIP_POLL).await;

@@ -1,5 +1,6 @@
 //! Opens and names the object store of a driver configuration.
 
+use roadstead_cluster::boxed;
 use std::sync::Arc;
 
 use roadstead_config::Driver;
@@ -9,15 +10,17 @@ use roadstead_storage::{BlobStore, Filesystem, Memory, S3, s3};
 ///
 /// # Errors
 /// Fails if the store cannot be opened.
+#[boxed]
 pub async fn open(driver: Driver) -> roadstead_storage::Result<Arc<dyn BlobStore>> {
-    Ok(match driver {
+    let store: Arc<dyn BlobStore> = match driver {
         Driver::Filesystem { root } => Arc::new(Filesystem::open(root).await?),
         Driver::InMemory => Arc::new(Memory::new()),
         Driver::S3(options) => Arc::new(S3::open(*options).await?),
         Driver::Gcs(options) => roadstead_storage::gcs::open(*options).await?,
         Driver::Azure(options) => roadstead_storage::azure::open(*options).await?,
         Driver::Swift(options) => roadstead_storage::swift::open(*options).await?,
-    })
+    };
+    Ok(store)
 }
 
 /// Describes where a driver stores blobs. The text contains no credentials.

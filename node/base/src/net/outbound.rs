@@ -4,6 +4,7 @@
 //! them) and uses the [proxy] that the environment names for a URL. It does not follow
 //! redirects unless the caller enables them, because custom headers would be sent to the target.
 
+use roadstead_cluster::boxed;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -113,6 +114,7 @@ pub fn headers(configured: &[Header]) -> Result<HeaderMap, Error> {
 }
 
 /// Reads the body of a response, unless it is larger than `bytes_max`.
+#[boxed]
 pub async fn read_body(
     response: &mut reqwest::Response,
     bytes_max: usize,

@@ -1,5 +1,6 @@
 //! A limit in bytes per second that concurrent transfers share.
 
+use roadstead_cluster::boxed;
 use std::num::NonZeroU32;
 
 use governor::{DefaultDirectRateLimiter, Quota};
@@ -29,6 +30,7 @@ impl RateLimiter {
     }
 
     /// Waits until the limit allows this many bytes.
+    #[boxed]
     pub async fn take(&self, bytes: usize) {
         let mut owed = self.owed.lock().await;
         *owed += bytes as u64 * u64::from(SLICES_PER_SECOND.get());

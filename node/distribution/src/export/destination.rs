@@ -1,5 +1,6 @@
 //! Writes items into a Distribution tree, skipping what it already has.
 
+use roadstead_cluster::boxed;
 use std::cell::RefCell;
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -63,6 +64,7 @@ impl Destination {
 
     /// Writes a tag and its push time. Returns a description of the conflict instead if the
     /// destination has a newer change.
+    #[boxed(?Send)]
     pub async fn tag(
         &self,
         repository: &str,
@@ -120,6 +122,7 @@ impl Destination {
         }
     }
 
+    #[boxed(?Send)]
     pub async fn manifest(
         &self,
         repository: &str,

@@ -1,5 +1,6 @@
 //! Reads a Distribution tree, and distinguishes damage from failures of the store.
 
+use roadstead_cluster::boxed;
 use std::sync::OnceLock;
 
 use bytes::Bytes;
@@ -55,6 +56,7 @@ impl<'a> Tree<'a> {
     }
 
     /// Whether anything is stored at or below a repository name.
+    #[boxed]
     pub async fn has_directory(&self, path: &str) -> Result<bool, StoreError> {
         let directory = self.layout.directory(path)?;
         match self.store.list_directories(&directory).next().await {
@@ -63,6 +65,7 @@ impl<'a> Tree<'a> {
         }
     }
 
+    #[boxed]
     pub async fn has_link(
         &self,
         repository: &str,

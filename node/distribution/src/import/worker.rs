@@ -1,5 +1,6 @@
 //! Imports that run without a client: at the first start, and after an interruption.
 
+use roadstead_cluster::boxed;
 use std::time::Duration;
 
 use roadstead_base::error::Source;
@@ -19,6 +20,7 @@ use super::{Error, Importer, Reporter, Tree};
 
 /// Records that an import is due, if `mode` calls for one. Runs before the node serves, so that no
 /// client sees the registry as empty.
+#[boxed]
 pub async fn schedule(
     mode: ImportMode,
     metadata: &Metadata,

@@ -2,6 +2,7 @@
 
 use roadstead_auth::Principal;
 use roadstead_base::error::RegistryError;
+use roadstead_cluster::boxed;
 use roadstead_cluster::metadata::state::keys;
 use roadstead_cluster::metadata::state::view::ViewExt;
 use roadstead_cluster::unix_ms;
@@ -21,6 +22,7 @@ use crate::{Breach, Decision, Gate, Violation};
 impl Gate {
     /// Applies the rules of `target` to an image that is about to be copied from `source`. If the
     /// copy leaves out some signatures, `remaining` has the others.
+    #[boxed]
     pub async fn forecast_of_copy(
         &self,
         source: &RepositoryName,
@@ -87,6 +89,7 @@ impl Gate {
 
     /// Applies the rules of `target` to an image that a client has described. Its age and its verdict
     /// are known only if the client may pull it from some repository.
+    #[boxed]
     pub async fn forecast_of_offer(
         &self,
         principal: &Principal,

@@ -2,6 +2,7 @@
 
 use roadstead_base::error::RegistryError;
 use roadstead_base::format::word;
+use roadstead_cluster::boxed;
 use roadstead_cluster::metadata::state::keys;
 use roadstead_cluster::metadata::state::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, View};
@@ -48,6 +49,7 @@ impl Preview {
     }
 
     /// Returns the denied images among the next manifests, or `None` at the end.
+    #[boxed]
     pub async fn next(&mut self) -> Result<Option<Vec<DeniedImage>>, RegistryError> {
         let Some(name) = self.next_repository().await? else {
             return Ok(None);

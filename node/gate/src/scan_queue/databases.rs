@@ -1,5 +1,6 @@
 //! Finds the mirrored databases for workers, and raises a condition while an update fails.
 
+use roadstead_cluster::boxed;
 use std::collections::BTreeMap;
 
 use roadstead_base::conditions::Dependency;
@@ -52,6 +53,7 @@ impl Databases {
 
     /// Returns the mirrored databases that exist. Fails if none does, because an empty list sends
     /// workers to the publisher.
+    #[boxed]
     pub async fn list(&self, cache: Option<&Cache>) -> Result<Vec<Database>, OperationError> {
         let mut found = Vec::new();
         let mut failure = None;

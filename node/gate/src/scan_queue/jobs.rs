@@ -1,5 +1,6 @@
 //! Leases jobs to workers, and turns their reports into verdicts.
 
+use roadstead_cluster::boxed;
 use std::fmt;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
@@ -80,6 +81,7 @@ impl Jobs {
     }
 
     /// Checks a worker's secret. The file is read each time, so that a change needs no restart.
+    #[boxed]
     pub async fn authenticate(&self, presented: &[u8]) -> Result<(), &'static str> {
         let Some(path) = &self.config.secret_file else {
             return Err("this node admits no scanner; set `scanning.secretfile`");
@@ -198,6 +200,7 @@ impl Jobs {
 
     /// Checks that a blob is part of the image of a lease that has not ended, or is its inventory.
     /// Returns the repository that has it.
+    #[boxed]
     pub async fn check_blob(&self, lease: &Lease, blob: &Digest) -> Result<String, OperationError> {
         let row = self.leased(lease).await?;
         let reference = keys::reference(&lease.repository, blob.as_str(), &lease.digest);
@@ -212,6 +215,7 @@ impl Jobs {
         Ok(inventory.repository)
     }
 
+    #[boxed]
     pub async fn renew(&self, renew: RenewScan) -> Result<(), OperationError> {
         let renewed = self.metadata().execute(Action::RenewScan(renew));
         renewed.await.map_err(refused)
@@ -223,6 +227,7 @@ impl Jobs {
     }
 
     /// Fails a job. A postponed one says nothing about its image, which keeps waiting.
+    #[boxed]
     pub async fn fail(
         &self,
         lease: Lease,
@@ -240,6 +245,7 @@ impl Jobs {
     }
 
     /// Records that a manifest cannot run.
+    #[boxed]
     pub async fn skip(&self, lease: Lease) -> Result<(), OperationError> {
         let verdict = Verdict::Summary(Summary {
             is_not_image: true,
@@ -249,11 +255,13 @@ impl Jobs {
     }
 
     /// Waits until this node has memory for another report.
-    pub async fn admit_report(&self) -> Option<SemaphorePermit<'_>> {
+    #[boxed]
+    pub async fn admit_report<'a>(&'a self) -> Option<SemaphorePermit<'a>> {
         self.submissions.acquire().await.ok()
     }
 
     /// Records the verdict of a report. An unusable report fails the job. `sbom` may be empty.
+    #[boxed]
     pub async fn submit(
         &self,
         lease: Lease,

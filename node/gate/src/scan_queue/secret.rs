@@ -1,5 +1,6 @@
 //! The secret that identifies scanners.
 
+use roadstead_cluster::boxed;
 use std::path::Path;
 
 use roadstead_config::text::decode;
@@ -7,6 +8,7 @@ use roadstead_config::text::decode;
 use super::limits::SECRET_BYTES_MIN;
 
 /// Reads the secrets in a file, one per line. There is at least one.
+#[boxed]
 pub async fn read(path: &Path) -> Result<Vec<String>, String> {
     let shown = path.display();
     let bytes = tokio::fs::read(path).await;

@@ -7,6 +7,7 @@ use actix_web::http::header::{
 use actix_web::{HttpMessage, HttpRequest, HttpResponse, HttpResponseBuilder};
 use futures::{FutureExt, future};
 use roadstead_base::error::RegistryError;
+use roadstead_cluster::boxed;
 use roadstead_proto::{Digest, RepositoryName};
 use roadstead_registry::{Client, OpenBlob};
 use tokio::sync::OwnedSemaphorePermit;
@@ -67,6 +68,7 @@ pub(crate) async fn head(
 
 /// Handles `GET` for a blob (end-2). Serves the blob or the requested ranges, or redirects to the
 /// store.
+#[boxed(?Send)]
 pub async fn get(
     shared: &Shared,
     request: &HttpRequest,

@@ -1,5 +1,6 @@
 //! Requests for cached repositories: fetch what is missing, then use the ordinary handlers.
 
+use roadstead_cluster::boxed;
 use std::pin::pin;
 
 use actix_web::body::{BodySize, MessageBody, SizedStream};
@@ -112,6 +113,7 @@ fn has(view: &dyn View, name: &str, wanted: Option<&Reference>) -> Result<bool, 
 }
 
 /// Returns the cached repository that a request addresses, if any.
+#[boxed(?Send)]
 pub async fn target(
     shared: &Shared,
     request: &HttpRequest,
@@ -135,6 +137,7 @@ pub async fn target(
     Ok(None)
 }
 
+#[boxed(?Send)]
 pub async fn serve(
     shared: &Shared,
     request: &HttpRequest,

@@ -1,6 +1,7 @@
 //! Prevents content that the first import has not indexed yet from being reported as missing.
 
 use roadstead_base::error::RegistryError;
+use roadstead_cluster::boxed;
 use roadstead_cluster::metadata::content::import::state;
 use roadstead_cluster::metadata::state::keys;
 use roadstead_cluster::metadata::state::view::ViewExt;
@@ -78,6 +79,7 @@ impl<'a> Importing<'a> {
     }
 
     /// Fails with a retryable error if the import may still add images to a repository.
+    #[boxed]
     pub async fn check_complete(&self, name: &RepositoryName) -> Result<(), RegistryError> {
         if !self.lacks_images() {
             return Ok(());

@@ -12,6 +12,7 @@ use futures::future::join_all;
 use roadstead_auth::Principal;
 use roadstead_base::conditions::review;
 use roadstead_base::error::RegistryError;
+use roadstead_cluster::boxed;
 use roadstead_cluster::metadata::content::sightings;
 use roadstead_cluster::metadata::state::keys;
 use roadstead_cluster::metadata::state::view::ViewExt;
@@ -80,6 +81,7 @@ pub struct Layer {
 }
 
 impl Browser {
+    #[boxed]
     pub async fn artifact(
         &self,
         principal: &Principal,
@@ -158,6 +160,7 @@ impl Browser {
     }
 
     /// The manifest as indented JSON, or `None` if that is too large to show.
+    #[boxed]
     pub async fn source(
         &self,
         principal: &Principal,

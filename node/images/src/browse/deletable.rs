@@ -1,5 +1,6 @@
 //! Whether a deletion can succeed, so that a page offers no other. `apply` still decides each one.
 
+use roadstead_cluster::boxed;
 use std::collections::BTreeSet;
 
 use roadstead_auth::Principal;
@@ -46,6 +47,7 @@ impl Browser {
         Ok(!is_protected && !review::has_tags(&self.metadata, name.as_str())?)
     }
 
+    #[boxed]
     pub async fn is_repository_deletable(&self, name: &RepositoryName) -> Result<bool, Error> {
         let repository = name.to_string();
         let has_immutable_tag = self.read(move |view| {

@@ -1,6 +1,7 @@
 //! What happens to a request for an image once its account has access.
 
 use roadstead_base::error::RegistryError;
+use roadstead_cluster::boxed;
 use roadstead_cluster::{policy, read};
 use roadstead_config::Action;
 use roadstead_config::sign_in::Namespace;
@@ -122,6 +123,7 @@ fn policy_reasons((project, decision): &(Option<String>, Decision)) -> Vec<Strin
 
 impl Browser {
     /// Judges the image of a request. The caller must be allowed to explain access to its repository.
+    #[boxed]
     pub async fn prospect(&self, request: &ExplainProjectAccessRequest) -> Result<Prospect, Error> {
         let action: Action = request.action.parse().map_err(Error::Invalid)?;
         let name = request.repository.parse::<RepositoryName>();

@@ -3,6 +3,7 @@
 mod document;
 mod reader;
 
+use roadstead_cluster::boxed;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -75,6 +76,7 @@ impl UsageQuery {
 }
 
 impl Browser {
+    #[boxed]
     pub async fn usage(
         &self,
         principal: &Principal,

@@ -4,6 +4,7 @@ use roadstead_auth::Principal;
 use roadstead_base::error::{OperationError, RegistryError};
 use roadstead_base::net::outbound::is_loopback;
 use roadstead_cache::Cache;
+use roadstead_cluster::boxed;
 use roadstead_cluster::read;
 use roadstead_config::Action;
 use roadstead_proto::digest_tag::cosign_subject;
@@ -32,6 +33,7 @@ fn split_host(text: &str) -> Option<(&str, &str)> {
 
 impl Promoter {
     /// Parses a source and a target. The target may repeat the source's host, but not name another.
+    #[boxed]
     pub async fn parse(
         &self,
         principal: &Principal,

@@ -5,6 +5,7 @@ use futures::FutureExt;
 use roadstead_auth::Principal;
 use roadstead_base::error::policy::conceal_quota;
 use roadstead_base::error::{OperationError, RegistryError};
+use roadstead_cluster::boxed;
 use roadstead_cluster::metadata::state::keys;
 use roadstead_cluster::metadata::state::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, View};
@@ -70,6 +71,7 @@ fn is_root(view: &dyn View, repository: &str, reference: &Reference) -> Result<b
 
 impl Promoter {
     /// Finds the repositories that the principal may read, and checks that it may write every target.
+    #[boxed]
     pub async fn plan_repositories(
         &self,
         principal: Principal,
@@ -139,6 +141,7 @@ impl Promoter {
     }
 
     /// Reports each image, and stops if nobody listens. A refused image does not stop the others.
+    #[boxed]
     pub async fn copy_repositories(
         &self,
         copy: &RepositoryCopy,

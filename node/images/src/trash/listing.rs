@@ -5,6 +5,7 @@
 #[cfg(test)]
 mod tests;
 
+use roadstead_cluster::boxed;
 use std::collections::HashSet;
 
 use roadstead_auth::Principal;
@@ -32,6 +33,7 @@ pub struct Filter {
 }
 
 /// Returns a page of what was removed from the repositories in which the principal may delete.
+#[boxed]
 pub async fn list(
     metadata: &Metadata,
     queries: &Queries,

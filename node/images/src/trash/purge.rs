@@ -1,5 +1,7 @@
 //! Destroys content in the trash, and reports where copies of it survive.
 
+use super::OnProgress;
+use roadstead_cluster::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 
 use roadstead_base::error::OperationError;
@@ -20,11 +22,12 @@ use super::limits::{DIGESTS_TRACED_MAX, PURGE_PASSES_MAX, SURVIVORS_MAX};
 use super::{expand, finished, propose_all, target_not_found};
 
 /// Purges a target. Without `access`, only reports what would be destroyed.
+#[boxed]
 pub async fn purge(
     access: Option<WriteAccess>,
     metadata: &Metadata,
     target: &Target,
-    progress: impl Fn(&TrashProgress),
+    progress: &OnProgress<'_>,
 ) -> Result<TrashProgress, OperationError> {
     let name = target.repository.as_str();
     let plan = match &target.version {

@@ -1,5 +1,7 @@
 //! Restores a repository, a tag, an image or a whole run.
 
+use super::OnProgress;
+use roadstead_cluster::boxed;
 use std::collections::{BTreeMap, HashSet};
 
 use roadstead_auth::Principal;
@@ -23,12 +25,13 @@ use super::limits::{JUDGED_MAX, PROBLEMS_MAX};
 use super::{expand, finished, not_found, propose_all, target_not_found, warnings};
 
 /// Restores a target, and reports the totals after each command.
+#[boxed]
 pub async fn restore(
     _: WriteAccess,
     metadata: &Metadata,
     gate: Option<Gate>,
     target: &Target,
-    progress: impl Fn(&TrashProgress),
+    progress: &OnProgress<'_>,
 ) -> Result<TrashProgress, OperationError> {
     let name = target.repository.as_str();
     let selections = match &target.version {
@@ -75,13 +78,14 @@ pub async fn restore(
 }
 
 /// Restores what a retention run or an image deletion removed, where the principal may.
+#[boxed]
 pub async fn restore_run(
     _: WriteAccess,
     metadata: &Metadata,
     gate: Option<Gate>,
     principal: &Principal,
     run: u64,
-    progress: impl Fn(&TrashProgress),
+    progress: &OnProgress<'_>,
 ) -> Result<TrashProgress, OperationError> {
     let mut restorer = Restorer::new(metadata, progress);
     if run > 0 {

@@ -1,5 +1,6 @@
 //! The background task that decides when to write to the archive.
 
+use roadstead_cluster::boxed;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -76,6 +77,7 @@ impl Archiver {
     }
 
     /// Completes when another node has replaced this synchronous one, which must then exit.
+    #[boxed]
     pub async fn fenced(&self) {
         self.fenced.cancelled().await;
     }

@@ -1,6 +1,7 @@
 //! Finds out what the archive contains.
 
 use futures::StreamExt;
+use roadstead_cluster::boxed;
 use roadstead_storage::path::ARCHIVE_INDEX_PREFIX;
 use roadstead_storage::{BlobStore, Error as StoreError, ObjectInfo};
 use uuid::Uuid;
@@ -23,6 +24,7 @@ pub struct Catalog {
 }
 
 impl Catalog {
+    #[boxed]
     pub async fn load(store: &dyn BlobStore, cluster_id: Uuid) -> Result<Self, Error> {
         let mut objects = Vec::new();
         for object in list(store, ARCHIVE_INDEX_PREFIX).await? {
@@ -67,6 +69,7 @@ impl Catalog {
     }
 
     /// The head of the newest timeline.
+    #[boxed]
     pub async fn head(&self, store: &dyn BlobStore) -> Result<Option<Head>, Error> {
         match self.newest {
             Some(timeline) => read_head(store, timeline).await,
@@ -85,6 +88,7 @@ impl Catalog {
     }
 
     /// The newest timeline and its last entry.
+    #[boxed]
     pub async fn end(&self, store: &dyn BlobStore) -> Result<Option<(Timeline, u64)>, Error> {
         let chain = self.chain(store).await?;
         Ok(chain.map(|chain| (chain.base.timeline, chain.end())))

@@ -1,5 +1,6 @@
 //! Detects metadata that is older than the archive, such as a rolled-back data directory.
 
+use roadstead_cluster::boxed;
 use std::fmt;
 
 use prost::Message;
@@ -35,6 +36,7 @@ impl fmt::Display for Position {
 
 /// Fails with [`Error::Ahead`] if the archive has entries that the cluster's log lacks. It writes
 /// nothing, and is valid on followers too: the read barrier makes them catch up first.
+#[boxed]
 pub async fn compare(
     metadata: &Metadata,
     store: &dyn BlobStore,

@@ -1,5 +1,6 @@
 //! Lists the times that the archive can restore, without replaying it.
 
+use roadstead_cluster::boxed;
 use std::ops::RangeInclusive;
 
 use roadstead_cluster::Metadata;
@@ -29,6 +30,7 @@ pub struct Span {
 }
 
 /// Returns the times of the restore points that have not expired, newest first.
+#[boxed]
 pub async fn restorable_times(
     metadata: &Metadata,
     settings: &Settings,
@@ -50,6 +52,7 @@ pub async fn restorable_times(
 
 impl Catalog {
     /// The restore points, oldest first. Detects missing segments, but not corrupt ones.
+    #[boxed]
     pub async fn spans(&self, store: &dyn BlobStore) -> Result<Vec<Span>, Error> {
         let mut spans: Vec<Span> = Vec::new();
         let mut reached = None;

@@ -1,5 +1,6 @@
 //! Rebuilds the state at a point in time from a base and the segments after it.
 
+use roadstead_cluster::boxed;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
@@ -113,6 +114,7 @@ enum End {
 
 impl Recovery<'_> {
     /// As [`Self::rebuild`], for a caller that only installs the state.
+    #[boxed]
     pub async fn run(&self) -> Result<Recovered, Error> {
         let (timeline, state) = self.rebuild().await?;
         let warnings = state.warnings.clone();
@@ -126,6 +128,7 @@ impl Recovery<'_> {
     }
 
     /// The requested state and its timeline. Fails if changes before that time are lost.
+    #[boxed]
     pub async fn rebuild(&self) -> Result<(Timeline, Rebuilt), Error> {
         // Before the catalog, because a heartbeat is archived before it appears in the store.
         let heartbeat = divergence::last_heartbeat(self.store, &self.marker).await?;
@@ -166,12 +169,14 @@ impl Recovery<'_> {
     }
 
     /// The last restorable state, even if later changes are lost.
+    #[boxed]
     pub async fn last_state(&self, catalog: &Catalog) -> Result<Rebuilt, Error> {
         let bases = base_times::corrected(self.store, &catalog.bases, None).await?;
         self.last_state_of(&bases).await
     }
 
     /// The last restorable state of one incarnation.
+    #[boxed]
     pub async fn last_state_in(
         &self,
         catalog: &Catalog,

@@ -1,5 +1,6 @@
 //! Appends to a timeline during one term of leadership.
 
+use roadstead_cluster::boxed;
 use std::io;
 use std::sync::Arc;
 
@@ -74,6 +75,7 @@ pub struct Writer {
 
 impl Writer {
     /// Continues the newest timeline, or starts one with a base.
+    #[boxed]
     pub async fn open(context: Context) -> Result<Self, Error> {
         let (metadata, store) = (&context.metadata, context.store.as_ref());
         let opened = (metadata.status().term, context.switched()?);
@@ -214,12 +216,14 @@ impl Writer {
     }
 
     /// Stores [`Head::restored_unix_ms`].
+    #[boxed]
     pub async fn set_restored(&mut self, unix_ms: u64) -> Result<(), Error> {
         self.head.restored_unix_ms = Some(unix_ms);
         self.write_head().await
     }
 
     /// Writes the final head. `is_closed` states that no member is left running.
+    #[boxed]
     pub async fn close(mut self, is_closed: bool) -> Result<(), Error> {
         self.head.is_closed = is_closed;
         self.write_head().await

@@ -4,6 +4,7 @@
 //! An omitted value leaves the setting unchanged. A change therefore takes effect when the first
 //! node restarts with it, and nodes that omit the key do not revert it.
 
+use roadstead_cluster::boxed;
 use std::time::Duration;
 
 use roadstead_cluster::{Metadata, milliseconds};
@@ -19,6 +20,7 @@ use super::{CollectionError, change_settings};
 ///
 /// # Errors
 /// [`CollectionError`] if the settings cannot be read or changed.
+#[boxed]
 pub async fn sync_ages(
     metadata: &Metadata,
     collection: &CollectionConfig,
@@ -87,6 +89,7 @@ fn settings_change(
 }
 
 /// Applies `gc.trash`.
+#[boxed]
 pub async fn sync_trash(metadata: &Metadata, period: Duration) -> Result<(), CollectionError> {
     let (settings, trash_ms) = (metadata.settings().await?, Some(milliseconds(period)));
     if settings.trash_ms != trash_ms {

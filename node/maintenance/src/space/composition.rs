@@ -1,5 +1,6 @@
 //! Divides the stored blobs by age, by name and by whether a tag needs them.
 
+use roadstead_cluster::boxed;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
 
@@ -23,6 +24,7 @@ pub struct Composition {
 }
 
 impl Composition {
+    #[boxed]
     pub async fn measure(metadata: &Metadata) -> Result<Self, Error> {
         let mut by_month = BTreeMap::new();
         let blobs = |view: &dyn View, from: &[u8]| garbage::blobs(view, from, PAGE);
@@ -40,6 +42,7 @@ impl Composition {
 }
 
 /// Returns the first components of the repositories' names with their sizes, largest first.
+#[boxed]
 pub async fn largest_prefixes(metadata: &Metadata) -> Result<Vec<(String, u64)>, Error> {
     let (mut sizes, mut last) = (BTreeMap::new(), None::<String>);
     loop {

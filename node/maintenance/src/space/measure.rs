@@ -1,5 +1,6 @@
 //! Sums the stored objects by the reason why they are stored.
 
+use roadstead_cluster::boxed;
 use roadstead_cluster::garbage::{self, Page};
 use roadstead_cluster::metadata::upkeep::forced;
 use roadstead_cluster::metadata::{Fault, View};
@@ -13,6 +14,7 @@ use super::limits::{LISTING_TIMEOUT, PAGE, UPLOADS_LISTED_MAX};
 use crate::archive;
 
 /// Measures the garbage. If `with_rest`, it also measures the images and the archive.
+#[boxed]
 pub async fn measure(
     metadata: &Metadata,
     store: &dyn BlobStore,

@@ -1,5 +1,6 @@
 //! Ends a move in its destination: the new store for `finish`, and the old one for `abort`.
 
+use roadstead_cluster::boxed;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
@@ -29,6 +30,7 @@ use super::{Error, Mover};
 
 impl Mover {
     /// Makes the new store the only one, unless that would lose something.
+    #[boxed]
     pub async fn finish(
         &self,
         _: WriteAccess,

@@ -2,6 +2,7 @@
 //!
 //! The marker cannot tell the two stores apart, because both have the same one during a move.
 
+use roadstead_cluster::boxed;
 use roadstead_proto::rpc::state::StoreMove;
 use roadstead_proto::rpc::state::store_move::Phase;
 use roadstead_storage::path::MOVE_KEY;
@@ -124,6 +125,7 @@ impl Label {
 }
 
 /// Returns whether an unfinished move is copying into `store`.
+#[boxed]
 pub async fn is_new_store(store: &dyn BlobStore) -> Result<bool> {
     let label = Label::read(store).await?;
     Ok(label.is_some_and(|label| label.is(Side::Target, Role::Moving)))

@@ -1,5 +1,6 @@
 //! The two stores of a node that has `storage.next`, and which of them it uses.
 
+use roadstead_cluster::boxed;
 use std::sync::{Arc, Mutex, OnceLock};
 
 use roadstead_base::error::with_causes;
@@ -153,6 +154,7 @@ impl Pair {
 
     /// Checks that the new store has this cluster's marker. An unmounted store appears empty, and
     /// would otherwise take uploads and report objects as missing.
+    #[boxed]
     pub async fn check_target(&self) -> Result<()> {
         let Some(settings) = self.query(|view| read::settings(view))? else {
             return Ok(());
@@ -200,6 +202,7 @@ impl Pair {
     }
 
     /// Keeps opening and checking the new store while a move uses it.
+    #[boxed]
     pub async fn watch(self: Arc<Self>) {
         loop {
             if !matches!(self.mode(), Ok(Mode::Main)) {

@@ -1,5 +1,6 @@
 //! Tells operators where the registry's data is.
 
+use roadstead_cluster::boxed;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
@@ -17,6 +18,7 @@ const OWN_PREFIX: &str = "roadstead/v1/";
 
 impl Mover {
     /// Returns the parts of the stores that a backup of the blobs must include.
+    #[boxed]
     pub async fn backup_prefixes(&self) -> Result<Vec<StorePrefixes>, Error> {
         let locations = match self.state().await? {
             Some(current) if current.phase() != Phase::Ended => {
@@ -39,6 +41,7 @@ impl Mover {
     }
 
     /// Returns the data directory, if it is on the file system of a store.
+    #[boxed]
     pub async fn datadir_beside(&self, store: &str) -> Option<String> {
         let (scratch, store) = (self.metadata().scratch_directory(), store.to_owned());
         let compare = move || {

@@ -1,6 +1,7 @@
 //! The leader's view of how far a move is. It is derived from the metadata, so a new leader loses
 //! nothing.
 
+use roadstead_cluster::boxed;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard};
 
@@ -49,6 +50,7 @@ impl Mover {
         progress
     }
 
+    #[boxed]
     pub async fn status(&self) -> Result<MoveStatus, Error> {
         // With another `storage.next`, the operator asks about the next move.
         let is_earlier = |it: &StoreMove| {

@@ -1,5 +1,6 @@
 //! Matches a node's `storage` and `storage.next` with the latest move, at startup and in a restore.
 
+use roadstead_cluster::boxed;
 use std::sync::Arc;
 
 use roadstead_base::error::with_causes;
@@ -19,6 +20,7 @@ const GUIDE: &str = "see docs/guides/storage/moving.md";
 
 /// Makes `storage.next` the main driver if a move has ended there. Returns the former main driver,
 /// which may be switched off.
+#[boxed]
 pub async fn resolve(config: &mut NodeConfig) -> Option<Driver> {
     let next = config.storage.next.clone()?;
     let label = match label_of(&next).await {
@@ -46,6 +48,7 @@ async fn label_of(driver: &Driver) -> Result<Option<Label>, StoreError> {
 }
 
 /// Opens the store that has the marker and the archive, for a command that needs nothing else.
+#[boxed]
 pub async fn open_main(config: &NodeConfig) -> Result<Arc<dyn BlobStore>, StoreError> {
     let mut config = Box::new(config.clone());
     resolve(&mut config).await;
@@ -53,6 +56,7 @@ pub async fn open_main(config: &NodeConfig) -> Result<Arc<dyn BlobStore>, StoreE
 }
 
 /// Opens the store for a restore. During a move, that is both stores.
+#[boxed]
 pub async fn open_for_restore(
     config: &NodeConfig,
     is_rehearsal: bool,
@@ -90,6 +94,7 @@ pub async fn open_for_restore(
 
 /// Gives restored metadata the move that its stores are in. The restored point may be from before
 /// that move, or from the middle of one that has ended.
+#[boxed]
 pub async fn adopt(metadata: &Metadata, store: &dyn BlobStore) -> Result<(), Error> {
     let restored = metadata.read(|view| store_move::state(view)).await?;
     let label = Label::read(store).await.map_err(Error::refused)?;
@@ -114,6 +119,7 @@ pub async fn adopt(metadata: &Metadata, store: &dyn BlobStore) -> Result<(), Err
 ///
 /// A node must repeat this after it has registered its start. A move that begins later checks the
 /// node itself.
+#[boxed]
 pub async fn check(
     metadata: &Metadata,
     main: &dyn BlobStore,

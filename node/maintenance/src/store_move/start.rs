@@ -1,5 +1,6 @@
 //! Begins a move: claims the new store, and checks that every member reaches it.
 
+use roadstead_cluster::boxed;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
@@ -34,6 +35,7 @@ fn unusable(error: StoreError) -> Error {
 
 impl Mover {
     /// Begins a move, or resumes the current one.
+    #[boxed]
     pub async fn start(&self, _: WriteAccess, bytes_per_second: Option<u64>) -> Result<(), Error> {
         let metadata = self.metadata();
         if self.resume(bytes_per_second).await? {
@@ -213,6 +215,7 @@ impl Mover {
 
     /// Checks that this node reads and writes the store that the leader has labeled with `id`.
     /// Returns the node's boot.
+    #[boxed]
     pub async fn readiness(&self, id: u64) -> Result<u64, Error> {
         let target = self.next_store().await?;
         let label = Label::read(target).await.map_err(unusable)?;

@@ -2,6 +2,7 @@
 //!
 //! It reads only this node's copy of the metadata, so it works on any node and without a quorum.
 
+use roadstead_cluster::boxed;
 use std::collections::{BTreeSet, HashSet};
 
 use roadstead_cluster::metadata::state::keys;
@@ -140,6 +141,7 @@ impl Survey {
     }
 }
 
+#[boxed]
 pub async fn survey(metadata: &Metadata) -> Result<Survey, Error> {
     let (mut scan, mut survey) = (Scan::new(), Survey::default());
     while let Some(damaged) = scan.next(metadata).await? {

@@ -2,6 +2,7 @@
 
 use futures::future::join_all;
 use roadstead_base::runtime::task::spawn_blocking;
+use roadstead_cluster::boxed;
 use roadstead_cluster::metadata::state::keys;
 use roadstead_cluster::metadata::state::view::Row;
 use roadstead_cluster::metadata::{Fault, Table, View};
@@ -39,6 +40,7 @@ impl Default for Scan {
 impl Scan {
     /// Checks the next page of tags, which may span many repositories. Returns `None` after the
     /// last one.
+    #[boxed]
     pub async fn step(&mut self, metadata: &Metadata) -> Result<Option<Vec<Incomplete>>, Error> {
         let Some(from) = self.next.take() else {
             return Ok(None);

@@ -3,6 +3,7 @@
 //! Such a store has the right marker, but lacks the newest blobs, so every node checks that its own
 //! store has them. It marks nothing, because the store of the other nodes may be complete.
 
+use roadstead_cluster::boxed;
 use std::cmp::Reverse;
 use std::collections::HashSet;
 use std::time::Duration;
@@ -35,6 +36,7 @@ struct Recent {
 }
 
 /// Raises a condition whenever this node's store lacks one of the newest blobs.
+#[boxed]
 pub async fn watch(guard: StoreGuard) {
     let usual = milliseconds(RECENT_CHECK_INTERVAL);
     let interval = Duration::from_millis(bound("ROADSTEAD_RECENT_CHECK_MS", usual));

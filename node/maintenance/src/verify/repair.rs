@@ -11,6 +11,7 @@ use roadstead_base::integrity::marker::StoreGuard;
 use roadstead_base::integrity::ownership;
 use roadstead_base::runtime::mutex::lock;
 use roadstead_cache::Cache;
+use roadstead_cluster::boxed;
 use roadstead_cluster::{Error, Metadata, read};
 use roadstead_proto::rpc::metadata::DeleteBlob;
 use roadstead_proto::rpc::metadata::command::Action;
@@ -53,6 +54,7 @@ impl Repairer {
     }
 
     /// Counts and repairs damaged blobs until Raft stops.
+    #[boxed]
     pub async fn run(self) {
         let mut schedule = Schedule {
             left: (0, false),

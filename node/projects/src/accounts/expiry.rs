@@ -6,6 +6,7 @@ use roadstead_base::conditions::catalog::CREDENTIAL_EXPIRING;
 use roadstead_base::conditions::reminders::{Reminders, expiry_window};
 use roadstead_base::conditions::{CLUSTER, Found, Job};
 use roadstead_base::format::time;
+use roadstead_cluster::boxed;
 use roadstead_cluster::metadata::accounts;
 use roadstead_cluster::metadata::events::notices;
 use roadstead_cluster::metadata::limits::ROBOTS_MAX;
@@ -182,6 +183,7 @@ pub(crate) fn refresh(metadata: &Metadata, project: &str, found: &mut Found) -> 
 }
 
 /// Raises the conditions and records the webhook events while this node is the leader.
+#[boxed]
 pub async fn watch(metadata: Metadata) {
     let mut reminders = Reminders::default();
     while metadata.leading().await.is_ok() {

@@ -1,6 +1,7 @@
 //! Ends a user's personal tokens when an administrator resets the password.
 
 use roadstead_auth::Principal;
+use roadstead_cluster::boxed;
 use roadstead_cluster::metadata::accounts;
 use roadstead_proto::rpc::metadata::ChangeAccount;
 use roadstead_proto::rpc::metadata::change_account::{Change, RevokeAll};
@@ -56,6 +57,7 @@ pub(crate) fn describe(
 
 impl Resources {
     /// Stores the form of a user, whose version is 0 if the user is new.
+    #[boxed]
     pub async fn edit_user(
         &self,
         principal: &Principal,

@@ -1,5 +1,6 @@
 //! Robots as resources, and their secrets.
 
+use roadstead_cluster::boxed;
 use std::collections::BTreeMap;
 
 use roadstead_auth::Principal;
@@ -57,6 +58,7 @@ impl Handler for Robots {
 
 impl Resources {
     /// Creates a robot and returns its secret.
+    #[boxed]
     pub async fn create_robot(
         &self,
         principal: &Principal,
@@ -70,6 +72,7 @@ impl Resources {
     }
 
     /// Returns a robot that the principal manages.
+    #[boxed]
     pub async fn managed(
         &self,
         principal: &Principal,
@@ -86,6 +89,7 @@ impl Resources {
     }
 
     /// Gives a robot a new lifetime from now, and returns its end. The secret stays the same.
+    #[boxed]
     pub async fn renew_robot(
         &self,
         principal: &Principal,
@@ -122,6 +126,7 @@ impl Resources {
     }
 
     /// Returns what else a rotation would end, for a robot that the principal manages.
+    #[boxed]
     pub async fn rotation_warning(&self, principal: &Principal, name: &str) -> Option<String> {
         let name = account_name(name);
         let row = self.managed(principal, name).await.ok()?;
@@ -129,6 +134,7 @@ impl Resources {
     }
 
     /// Replaces a robot's secret, and returns the new one. The previous one works for `overlap_ms`.
+    #[boxed]
     pub async fn rotate_robot(
         &self,
         principal: &Principal,
@@ -160,6 +166,7 @@ impl Resources {
         Ok(issued)
     }
 
+    #[boxed]
     pub async fn revoke_robot(
         &self,
         principal: &Principal,
@@ -174,6 +181,7 @@ impl Resources {
     }
 
     /// Lists the robots that the principal manages, in one project or everywhere.
+    #[boxed]
     pub async fn robots(
         &self,
         principal: &Principal,

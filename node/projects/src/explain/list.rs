@@ -1,5 +1,6 @@
 //! Gathers the accounts for the list of who has a right in a repository.
 
+use roadstead_cluster::boxed;
 use std::collections::BTreeSet;
 
 use futures::future::join_all;
@@ -25,6 +26,7 @@ use crate::{ResourceError, Resources};
 
 impl Resources {
     /// Lists who may perform an action in a repository. It needs the permission to explain access.
+    #[boxed]
     pub async fn holders(
         &self,
         principal: &Principal,

@@ -1,5 +1,6 @@
 //! What the rules of a policy would do to the images that exist. It changes nothing.
 
+use roadstead_cluster::boxed;
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -123,6 +124,7 @@ impl Resources {
 
     /// Previews `policy` in place of that of a project, or of the registry. Retention includes the
     /// rules of the other policies, because they decide together.
+    #[boxed]
     pub async fn preview_policy(
         &self,
         principal: &Principal,

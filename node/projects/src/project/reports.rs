@@ -1,6 +1,7 @@
 //! One project's share of the audit log, the usage report and the retention preview.
 
 use roadstead_auth::Principal;
+use roadstead_cluster::boxed;
 use roadstead_cluster::events::is_repository_call;
 use roadstead_cluster::resources::is_within;
 use roadstead_config::policy_document::validate_prefix;
@@ -21,6 +22,7 @@ use crate::{ResourceError, Resources};
 impl Resources {
     /// Returns the nearest project around a member's filter in which the operation is allowed. Also
     /// returns whether the filter selects only a part of that project.
+    #[boxed]
     pub async fn enclosing(
         &self,
         principal: &Principal,
@@ -52,6 +54,7 @@ impl Resources {
     }
 
     /// Fails unless the principal may preview the rules of a project.
+    #[boxed]
     pub async fn check_preview(
         &self,
         principal: &Principal,
@@ -78,6 +81,7 @@ impl Resources {
 
     /// Returns what happened in a project since it was created, newest first. A page may be short
     /// without being the last.
+    #[boxed]
     pub async fn audit(
         &self,
         principal: &Principal,
@@ -119,6 +123,7 @@ impl Resources {
     }
 
     /// Returns one page of the sizes of the repositories under a prefix in a project.
+    #[boxed]
     pub async fn usage(
         &self,
         principal: &Principal,
@@ -138,6 +143,7 @@ impl Resources {
     }
 
     /// Starts a retention preview of a project, under its policy or under `policy` in place of it.
+    #[boxed]
     pub async fn retention_pass(
         &self,
         principal: &Principal,
@@ -158,6 +164,7 @@ impl Resources {
     }
 
     /// Returns the first tags that retention would remove, and whether more would follow.
+    #[boxed]
     pub async fn preview_retention(
         &self,
         principal: &Principal,

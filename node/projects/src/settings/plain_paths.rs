@@ -2,6 +2,7 @@
 
 use roadstead_base::secrets;
 use roadstead_base::secrets::{Keyring, Keys, Owner};
+use roadstead_cluster::boxed;
 use roadstead_cluster::resources::Snapshot;
 use roadstead_cluster::{CommandError, Error, Metadata};
 use roadstead_proto::rpc::metadata::command::Action;
@@ -11,6 +12,7 @@ use roadstead_proto::rpc::resources::{Change, ChangeResources, Entry, Kind, Reso
 use crate::limits::{PLAIN_PATHS_BATCH, PLAIN_PATHS_INTERVAL};
 
 /// Runs while this node is the leader.
+#[boxed]
 pub async fn watch(metadata: Metadata, keyring: Keyring) {
     while metadata.leading().await.is_ok() {
         if let Err(error) = Box::pin(encrypt(&metadata, &keyring.get())).await {

@@ -7,6 +7,7 @@
 
 mod limits;
 
+use roadstead_cluster::boxed;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -100,6 +101,7 @@ impl Subscription {
 
     /// Returns `true` if the next event is wanted, or the cursor is missing. Otherwise it passes
     /// events or waits for one, and the worker must check its leadership and call it again.
+    #[boxed]
     pub async fn has_work(&mut self) -> Result<bool, Source> {
         let (metadata, name) = (&self.feed.metadata, self.consumer.cursor_name());
         let Some(cursor) = metadata.read_local(|view| events::cursor(view, &name))? else {

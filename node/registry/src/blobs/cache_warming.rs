@@ -2,6 +2,7 @@
 
 mod limits;
 
+use roadstead_cluster::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt, TryStreamExt, stream};
@@ -33,6 +34,7 @@ pub struct Warmer(pub Registry);
 
 impl Warmer {
     /// Finds the blobs of an image. `platforms` selects among the manifests of an index.
+    #[boxed]
     pub async fn find(&self, image: &str, platforms: &[String]) -> Result<Image, OperationError> {
         let is_malformed = |platform: &&String| {
             !(2..=3).contains(&platform.split('/').count())
@@ -57,6 +59,7 @@ impl Warmer {
     }
 
     /// Loads an image. Returns its totals, or the reason that it is not completely cached.
+    #[boxed]
     pub async fn warm(&self, image: &Image) -> Result<WarmedNode, String> {
         let (cache, size) = (
             self.0.blob_cache(),

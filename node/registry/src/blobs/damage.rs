@@ -1,5 +1,6 @@
 //! Detects blobs whose object is missing or damaged, and marks them so that a push repairs them.
 
+use roadstead_cluster::boxed;
 use std::collections::HashSet;
 use std::time::Duration;
 
@@ -118,6 +119,7 @@ impl Registry {
 
     /// Checks the stored object of a digest before it is pushed again, because the new bytes are
     /// kept only if the blob is absent or marked damaged.
+    #[boxed]
     pub async fn check_before_push(&self, digest: &Digest) -> Result<(), RegistryError> {
         self.check_content(digest, STORED_CHECK_TIMEOUT).await
     }
@@ -127,6 +129,7 @@ impl Registry {
     ///
     /// Local files are read and hashed, for at most `limit`, because only reading reveals disk
     /// errors. The object must fail twice before it counts as damaged.
+    #[boxed]
     pub async fn check_stored(
         &self,
         digest: &Digest,
@@ -138,6 +141,7 @@ impl Registry {
 
     /// Like [`Self::check_stored`], but also hashes the object of a remote store, which may fail
     /// to read only one block of it.
+    #[boxed]
     pub async fn check_content(
         &self,
         digest: &Digest,

@@ -1,5 +1,6 @@
 //! Opens blobs for reading, or redirects the client to the store.
 
+use roadstead_cluster::boxed;
 use std::fs::File;
 use std::net::IpAddr;
 use std::ops::Range;
@@ -184,6 +185,7 @@ impl Registry {
     }
 
     /// Returns further ranges of a blob that was just opened. Each is opened when first polled.
+    #[boxed]
     pub async fn read_ranges(
         &self,
         repository: &RepositoryName,
@@ -217,6 +219,7 @@ impl Registry {
 
     /// Offers the blob cache a file without a name, whose content the caller has checked against
     /// the digest of a stored blob.
+    #[boxed]
     pub async fn cache_file(&self, repository: &RepositoryName, digest: &Digest, file: Arc<File>) {
         if self.blob_cache.is_enabled()
             && let Ok((seen, _)) = self.linked_blob(repository, digest).await
@@ -227,11 +230,13 @@ impl Registry {
     }
 
     /// Opens this node's cached copy of a blob's object, after hashing it again.
+    #[boxed]
     pub async fn open_cached(&self, blob: &Blob, digest: &Digest) -> Option<BlobReader> {
         self.blob_cache.open_verified(blob, digest).await
     }
 
     /// Returns at most the first `bytes_max` bytes of a blob, and its full size.
+    #[boxed]
     pub async fn read_blob(
         &self,
         repository: &RepositoryName,

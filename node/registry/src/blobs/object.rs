@@ -1,5 +1,6 @@
 //! Opens the object that a blob record points to.
 
+use roadstead_cluster::boxed;
 use std::ops::Range;
 
 use roadstead_proto::rpc::state::Blob;
@@ -11,6 +12,7 @@ use roadstead_storage::{BlobReader, BlobStore, Error, ObjectKey};
 ///
 /// # Errors
 /// [`Error::Corrupt`] if the object does not have the recorded size, or the store's error.
+#[boxed]
 pub async fn open(
     store: &dyn BlobStore,
     blob: &Blob,

@@ -1,5 +1,6 @@
 //! Reads a blob's object again, to set or to clear its damage mark.
 
+use roadstead_cluster::boxed;
 use std::sync::Arc;
 
 use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
@@ -20,6 +21,7 @@ use tokio::time::sleep;
 use crate::limits::{WRONG_OBJECT_RETRY, WRONG_OBJECTS_MAX};
 
 /// Returns the digest of an object, or `None` if the store has lost it.
+#[boxed]
 pub async fn hash(
     store: &dyn BlobStore,
     key: &str,
@@ -40,6 +42,7 @@ pub async fn hash(
 }
 
 /// Returns whether an object has the content of a digest.
+#[boxed]
 pub async fn is_intact(
     store: &dyn BlobStore,
     key: &str,
@@ -50,6 +53,7 @@ pub async fn is_intact(
 
 /// Returns whether an object needs a repair. Unlike [`is_intact`], this also judges an unreadable
 /// object, so it must not be the reason to delete one.
+#[boxed]
 pub async fn is_damaged(
     store: &dyn BlobStore,
     key: &str,
@@ -109,6 +113,7 @@ async fn clear_if_intact(
 }
 
 /// Marks a blob damaged, unless its object turns out to be intact: a store can send a wrong response.
+#[boxed]
 pub async fn suspect(guard: &StoreGuard, digest: &Digest) {
     let checking = async {
         let metadata = guard.metadata();

@@ -1,5 +1,6 @@
 //! Blob transfers for background tasks, which have no HTTP request and no actix runtime.
 
+use roadstead_cluster::boxed;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -60,6 +61,7 @@ impl Transfers {
     }
 
     /// Opens a blob without redirecting to the store. It may belong to a manifest in the trash.
+    #[boxed]
     pub async fn read(
         &self,
         name: &RepositoryName,
@@ -126,6 +128,7 @@ impl Transfers {
     }
 
     /// Like [`Self::write`], for an object of this registry's store.
+    #[boxed]
     pub async fn write_from_store(
         &self,
         name: &RepositoryName,

@@ -1,6 +1,7 @@
 //! Images that are in use and in the trash. Those that the registry removed come back, and the
 //! others do not expire.
 
+use roadstead_cluster::boxed;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -38,6 +39,7 @@ impl Used {
 }
 
 /// Returns the entries in use among those that were removed at or before `until_ms`.
+#[boxed]
 pub async fn find(metadata: &Metadata, until_ms: u64) -> Result<Vec<Used>, Error> {
     let has_sources = !metadata
         .read(|view| in_use::sources(view))
@@ -114,6 +116,7 @@ pub(super) async fn rescue(
 }
 
 /// Proposes a command for entries, in batches. Returns the numbers of tags and manifests that changed.
+#[boxed]
 pub async fn propose(
     metadata: &Metadata,
     entries: Vec<&TrashEntry>,
@@ -149,6 +152,7 @@ pub async fn propose(
 }
 
 /// Repeats [`rescue`] on the leader after changes, and raises a condition for what stays.
+#[boxed]
 pub async fn watch(metadata: Metadata, access: Option<WriteAccess>) {
     const NAME: &str = "search for images in use in the trash";
     let mut searched = None;

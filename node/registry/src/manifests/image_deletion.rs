@@ -6,6 +6,7 @@ mod reference;
 use roadstead_base::conditions::review;
 use roadstead_base::error::{OperationError, RegistryError};
 use roadstead_base::runtime::task::spawn_blocking;
+use roadstead_cluster::boxed;
 use roadstead_cluster::image::{self, Deletion, Obstacle};
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::{Metadata, read, trash};
@@ -21,6 +22,7 @@ pub use self::reference::{ShortDigest, Target, Version};
 use crate::{WriteAccess, finish_deletion};
 
 /// Returns the ID of a retention run or image deletion that begins now, or 0 if there is no trash.
+#[boxed]
 pub async fn new_run(metadata: &Metadata) -> Result<u64, roadstead_cluster::Error> {
     let has_trash = trash::period_ms(&metadata.settings().await?) > 0;
     Ok(if has_trash {
@@ -31,6 +33,7 @@ pub async fn new_run(metadata: &Metadata) -> Result<u64, roadstead_cluster::Erro
 }
 
 /// Returns the ID of the image deletion that has moved a manifest to the trash.
+#[boxed]
 pub async fn run_of(
     metadata: &Metadata,
     repository: &str,
@@ -75,6 +78,7 @@ pub struct Plan {
 
 impl Plan {
     /// Plans a deletion. `may_unsign` allows deleting a signature of an immutable image.
+    #[boxed]
     pub async fn new(
         metadata: &Metadata,
         repository: &RepositoryName,
@@ -139,6 +143,7 @@ impl Plan {
     }
 
     /// Deletes the images, and returns the ID with which they can be restored.
+    #[boxed]
     pub async fn execute(
         &self,
         _: WriteAccess,

@@ -1,6 +1,7 @@
 //! Records when manifests were last pulled. A pull only adds to an in-memory set, which a background
 //! task writes in batches.
 
+use roadstead_cluster::boxed;
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -67,6 +68,7 @@ impl Pulls {
     }
 
     /// Flushes periodically until Raft stops.
+    #[boxed]
     pub async fn run(self: Arc<Self>, metadata: Metadata) {
         loop {
             next_poll(PULLS_FLUSH_INTERVAL).await;
@@ -81,6 +83,7 @@ impl Pulls {
     }
 
     /// Writes the pending pulls. Those of manifests stay pending if that fails.
+    #[boxed]
     pub async fn flush(&self, metadata: &Metadata) -> Result<(), Error> {
         let _flushing = self.flushing.lock().await;
         self.flush_manifests(metadata).await?;

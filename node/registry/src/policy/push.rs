@@ -2,6 +2,7 @@
 
 use roadstead_auth::Principal;
 use roadstead_base::error::RegistryError;
+use roadstead_cluster::boxed;
 use roadstead_proto::platform::Names;
 use roadstead_proto::{RepositoryName, UploadId};
 
@@ -36,6 +37,7 @@ impl Registry {
     }
 
     /// Returns the acknowledged offset of an upload (end-13).
+    #[boxed]
     pub async fn upload_offset(
         &self,
         repository: &RepositoryName,
@@ -45,6 +47,7 @@ impl Registry {
     }
 
     /// Cancels an upload (end-14). This needs no free space.
+    #[boxed]
     pub async fn cancel_upload(
         &self,
         repository: &RepositoryName,

@@ -1,6 +1,7 @@
 //! Lists tags, repositories and referrers.
 
 use roadstead_base::error::RegistryError;
+use roadstead_cluster::boxed;
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::read::{self, NamedManifest, Page};
 use roadstead_proto::{Digest, RepositoryName};
@@ -9,6 +10,7 @@ use crate::Registry;
 
 impl Registry {
     /// Lists at most `limit` tags after `last` (end-8).
+    #[boxed]
     pub async fn tags(
         &self,
         repository: &RepositoryName,
@@ -27,6 +29,7 @@ impl Registry {
     }
 
     /// Lists at most `limit` repositories after `last`.
+    #[boxed]
     pub async fn catalog(
         &self,
         last: Option<&str>,
@@ -41,6 +44,7 @@ impl Registry {
     }
 
     /// Lists at most `limit` manifests after `last` whose subject is `subject` (end-12).
+    #[boxed]
     pub async fn referrers(
         &self,
         repository: &RepositoryName,

@@ -4,6 +4,7 @@
 //! An actor exists only while its repository is active. Writes that do not overlap run concurrently
 //! and share the log's group commit.
 
+use roadstead_cluster::boxed;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
@@ -89,6 +90,7 @@ async fn propose(metadata: &Metadata, action: Action) -> Result<Response, Regist
 }
 
 /// Continues a deletion until it is finished. Also succeeds if it has already finished.
+#[boxed]
 pub async fn finish_deletion(
     metadata: &Metadata,
     repository: &str,

@@ -3,6 +3,7 @@
 use prost::Message;
 use roadstead_auth::Principal;
 use roadstead_base::error::RegistryError;
+use roadstead_cluster::boxed;
 use roadstead_cluster::metadata::state::keys;
 use roadstead_cluster::metadata::{Fault, Reach, Table, View};
 use roadstead_cluster::read::{self, Page};
@@ -36,6 +37,7 @@ fn repositories(
 
 impl Registry {
     /// Lists at most `limit` visible repositories after `last`. `has_more` ignores hidden ones.
+    #[boxed]
     pub async fn catalog_for(
         &self,
         principal: &Principal,
@@ -67,6 +69,7 @@ impl Registry {
 
     /// Returns the readable repositories to try for a mount: `from`, or else those that contain the
     /// blob.
+    #[boxed]
     pub async fn mount_sources(
         &self,
         principal: &Principal,

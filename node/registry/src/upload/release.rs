@@ -3,6 +3,7 @@
 
 use roadstead_base::error::RegistryError;
 use roadstead_base::integrity::divergence;
+use roadstead_cluster::boxed;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{CancelUpload, ReleaseUpload};
 use tokio::time::timeout;
@@ -89,6 +90,7 @@ impl Upload {
     }
 
     /// Cancels the upload and deletes its data, which no client can ever read (end-14).
+    #[boxed(?Send)]
     pub async fn cancel(mut self) -> Result<(), RegistryError> {
         let cancel = CancelUpload {
             upload: self.id.to_string(),

@@ -1,6 +1,7 @@
 //! Refuses an upload as soon as it cannot fit into a quota. `apply` decides again at its commit.
 
 use roadstead_base::error::RegistryError;
+use roadstead_cluster::boxed;
 use roadstead_cluster::metadata::events::notices;
 use roadstead_cluster::metadata::state::keys;
 use roadstead_cluster::metadata::state::view::ViewExt;
@@ -55,6 +56,7 @@ impl Registry {
 
 impl Room<'_> {
     /// Fails if a body of at least `bytes` cannot fit. `start` is its declared offset.
+    #[boxed]
     pub async fn check(&mut self, start: Option<u64>, bytes: u64) -> Result<(), RegistryError> {
         // A repeated chunk adds nothing.
         let size = self

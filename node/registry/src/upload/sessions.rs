@@ -1,5 +1,6 @@
 //! `Uploads`: routes each request to its upload session, claiming the upload if necessary.
 
+use roadstead_cluster::boxed;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,6 +61,7 @@ impl Uploads {
     }
 
     /// Starts an upload (end-4).
+    #[boxed]
     pub async fn begin(
         &self,
         repository: &RepositoryName,
@@ -112,6 +114,7 @@ impl Uploads {
     }
 
     /// Appends a chunk and returns the acknowledged offset (end-5).
+    #[boxed]
     pub async fn append(
         &self,
         repository: &RepositoryName,
@@ -128,6 +131,7 @@ impl Uploads {
 
     /// Uploads a whole blob in one request (end-4b). The client never learns the upload ID, so a
     /// failure also cancels the upload, even if the client has disconnected.
+    #[boxed]
     pub async fn commit_monolithic(
         &self,
         repository: &RepositoryName,
@@ -177,6 +181,7 @@ impl Uploads {
     }
 
     /// Appends the final chunk and commits the upload as a blob (end-6).
+    #[boxed]
     pub async fn commit(
         &self,
         repository: &RepositoryName,
@@ -239,6 +244,7 @@ impl Uploads {
     }
 
     /// Cancels an upload that an operator selected by its ID.
+    #[boxed]
     pub async fn cancel_as_operator(
         &self,
         _: WriteAccess,
@@ -369,6 +375,7 @@ impl Uploads {
     }
 
     /// Releases an upload for which another node has received a request.
+    #[boxed]
     pub async fn release(&self, id: UploadId) {
         let Some(session) = self.sessions.find(id) else {
             return;
@@ -381,6 +388,7 @@ impl Uploads {
     }
 
     /// Releases every upload, so that the node can continue them after a restart without copying.
+    #[boxed]
     pub async fn release_all(&self) {
         let sessions = self.sessions.all();
         let releases = sessions.iter().map(|session| session.mailbox.ask(Release));

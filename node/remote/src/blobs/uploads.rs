@@ -3,6 +3,7 @@
 //! A blob is sent in one request, which every registry supports. After an interruption, the next
 //! attempt sends it in chunks, and resumes from the offset that the registry reports.
 
+use roadstead_cluster::boxed;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -33,6 +34,7 @@ fn smaller(bytes: usize) -> usize {
 
 impl Client {
     /// Returns the URL to upload to, or `None` if the blob was mounted from `from`.
+    #[boxed]
     pub async fn begin_upload(
         &self,
         name: &RepositoryName,
@@ -59,6 +61,7 @@ impl Client {
     }
 
     /// Stores a blob with a single request, which few registries besides Roadstead accept.
+    #[boxed]
     pub async fn post_blob(
         &self,
         name: &RepositoryName,
@@ -81,6 +84,7 @@ impl Client {
     }
 
     /// Fails unless the client may push to the repository. Writes nothing.
+    #[boxed]
     pub async fn check_push(&self, name: &RepositoryName) -> Result<(), Error> {
         let path = format!("blobs/uploads/{}", uuid::Uuid::new_v4());
         let call = self.call(Method::PUT, name, &path).with_method(Method::GET);

@@ -1,5 +1,6 @@
 //! Referrers: through the API, the OCI fallback tag, or cosign's tags.
 
+use roadstead_cluster::boxed;
 use std::collections::HashSet;
 
 use reqwest::Method;
@@ -41,6 +42,7 @@ impl Document {
 
 impl Client {
     /// Returns the artifact type of a referrer, if the registry lists it.
+    #[boxed]
     pub async fn referrer_type(
         &self,
         name: &RepositoryName,
@@ -52,6 +54,7 @@ impl Client {
         found?.artifact_type
     }
 
+    #[boxed]
     pub async fn referrers(
         &self,
         name: &RepositoryName,
@@ -123,6 +126,7 @@ impl Client {
     }
 
     /// Makes stored referrers discoverable on a registry that has no referrers API.
+    #[boxed]
     pub async fn list_referrers(
         &self,
         name: &RepositoryName,

@@ -1,5 +1,6 @@
 //! What a site remembers of one attachment, and how another site asks for that.
 
+use roadstead_cluster::boxed;
 use std::collections::BTreeMap;
 
 use reqwest::Method;
@@ -112,6 +113,7 @@ pub struct History {
 }
 
 impl Client {
+    #[boxed]
     pub async fn history(
         &self,
         name: &RepositoryName,

@@ -1,5 +1,6 @@
 //! The request with which the two sites of a pair exchange their state.
 
+use roadstead_cluster::boxed;
 use std::time::Duration;
 
 use prost::Message;
@@ -18,6 +19,7 @@ impl Client {
     /// Sends the request once, and waits at most `limit` for the start of the response.
     ///
     /// The secret is the bearer token, because a token service may wait for this exchange.
+    #[boxed]
     pub async fn exchange(
         &self,
         request: &SiteRequest,

@@ -3,6 +3,7 @@
 //! The sender of a bundle cannot ask the receiver's planner, so the receiver describes its rules and
 //! its newest tags. In doubt, a tag counts as kept.
 
+use roadstead_cluster::boxed;
 use std::collections::BTreeMap;
 
 use reqwest::Method;
@@ -200,6 +201,7 @@ impl Retention {
 
 impl Client {
     /// Has no rules if the registry does not answer, as for a client that may not push.
+    #[boxed]
     pub async fn retention(&self, name: &RepositoryName) -> Result<Retention, Error> {
         let mut call = self
             .call(Method::PUT, name, "tags/list")

@@ -1,5 +1,6 @@
 //! The extension of the registry API with which Roadstead sites compare their content.
 
+use roadstead_cluster::boxed;
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::sync::atomic::Ordering;
@@ -65,11 +66,13 @@ impl Client {
     }
 
     /// Returns the registry's [`fingerprint`], if it has the extension.
+    #[boxed]
     pub async fn identify(&self) -> Result<Option<String>, Error> {
         Ok(header(&self.ping(None).await?, HEADER).map(str::to_owned))
     }
 
     /// Finds out whether the registry has the extension, and admits as many requests as suit it.
+    #[boxed]
     pub async fn recognize(&self) -> Result<bool, Error> {
         if !self.has_sync() {
             let has_sync = self.identify().await?.is_some();
@@ -116,6 +119,7 @@ impl Client {
         call
     }
 
+    #[boxed]
     pub async fn changes(&self, since: Option<&str>) -> Result<Option<Changes>, Error> {
         let (path, scope) = (format!("{PATH}/changes"), "registry:catalog:*");
         let mut call = self.call_with_scope(Method::GET, &path, scope.to_owned());
@@ -125,6 +129,7 @@ impl Client {
     }
 
     /// Lists the images to which `names` lead, or without any the page after `last`.
+    #[boxed]
     pub async fn listing(
         &self,
         name: &RepositoryName,
@@ -138,6 +143,7 @@ impl Client {
     }
 
     /// Asks [`Topic::Missing`] or [`Topic::Suspects`].
+    #[boxed]
     pub async fn select(
         &self,
         name: &RepositoryName,
@@ -147,6 +153,7 @@ impl Client {
         self.answer(&self.topic_call(name, topic, digests)).await
     }
 
+    #[boxed]
     pub async fn expiring(&self, name: &RepositoryName) -> Result<BTreeSet<Reference>, Error> {
         let call = self.topic_call(name, Topic::Expiring, &[""; 0]);
         Ok(self.answer(&call).await?.unwrap_or_default())

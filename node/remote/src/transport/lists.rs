@@ -1,5 +1,6 @@
 //! Paged lists.
 
+use roadstead_cluster::boxed;
 use std::collections::BTreeSet;
 
 use reqwest::header::LINK;
@@ -21,6 +22,7 @@ pub(crate) struct Page {
 }
 
 impl Client {
+    #[boxed]
     pub async fn tags(&self, name: &RepositoryName) -> Result<BTreeSet<Tag>, Error> {
         let tags = self
             .list(self.call(Method::GET, name, "tags/list"), |page| page.tags)
@@ -28,6 +30,7 @@ impl Client {
         Ok(tags.iter().filter_map(|tag| tag.parse().ok()).collect())
     }
 
+    #[boxed]
     pub async fn catalog(&self) -> Result<Vec<String>, Error> {
         let call = self.call_with_scope(Method::GET, "_catalog", "registry:catalog:*".to_owned());
         self.list(call, |page| page.repositories).await

@@ -1,5 +1,6 @@
 //! Whether a rule selects anything, so that a typo or lost access does not pass for a finished copy.
 
+use roadstead_cluster::boxed;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -157,6 +158,7 @@ impl Drop for Rule {
 impl Replicator {
     /// Describes why a rule copies less than intended. One that matches nothing raises no condition,
     /// because a rule may be created before its images.
+    #[boxed]
     pub async fn warnings(&self, status: &RuleStatus) -> Result<Vec<String>, Error> {
         let name = &status.name;
         let mut warnings = self.conditions(name);
@@ -186,6 +188,7 @@ impl Replicator {
     }
 
     /// Returns whether this registry has a tag that a rule sends, or that it has fetched.
+    #[boxed]
     pub async fn has_content(&self, name: &str) -> Result<bool, Error> {
         let Some(rule) = self.rules(name).pop() else {
             return Ok(false);

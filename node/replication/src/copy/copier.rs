@@ -1,5 +1,6 @@
 //! Copies images between any two sites. Rules and the commands that move images share it.
 
+use roadstead_cluster::boxed;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
@@ -199,6 +200,7 @@ impl<'a> Copier<'a> {
 
     /// Copies a tag or manifest with its children and attachments. Nothing changes if the source
     /// lacks it.
+    #[boxed]
     pub async fn copy(&self, pair: &Pair, reference: &Reference) -> Result<Outcome, Error> {
         ImageCopy::new(self, pair)
             .reference(reference)

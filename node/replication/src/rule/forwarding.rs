@@ -1,6 +1,7 @@
 //! Which of this site's deletions its push rules pass on, and to whom.
 
 use roadstead_base::error::RegistryError;
+use roadstead_cluster::boxed;
 use roadstead_cluster::events;
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_config::ReplicationRule;
@@ -85,6 +86,7 @@ pub(crate) fn read(
 }
 
 /// Lists the images to which `names` lead, or without any the page after `last`.
+#[boxed]
 pub async fn list(
     registry: &Registry,
     rules: Vec<ReplicationRule>,

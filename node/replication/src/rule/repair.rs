@@ -1,6 +1,7 @@
 //! Replaces damaged local blobs with the copies at the remotes of rules.
 
 use roadstead_base::error::RegistryError;
+use roadstead_cluster::boxed;
 use roadstead_cluster::garbage;
 use roadstead_config::Direction;
 use roadstead_proto::{Digest, RepositoryName};
@@ -40,6 +41,7 @@ impl Route {
 impl Replicator {
     /// Repairs a blob from the first remote that has it, in either direction of replication.
     /// Otherwise returns why each rule that covers the repository failed.
+    #[boxed]
     pub async fn repair(&self, name: &RepositoryName, digest: &Digest) -> Result<(), Vec<String>> {
         let mut failures = Vec::new();
         for rule in self.rules("") {

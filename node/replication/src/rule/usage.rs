@@ -1,5 +1,6 @@
 //! Tells retention which tags are in use at the other site of a rule that propagates deletions.
 
+use roadstead_cluster::boxed;
 use std::collections::HashSet;
 
 use roadstead_cluster::retention::Expiry;
@@ -19,6 +20,7 @@ fn may_be_pulled(head: &Head, window_ms: u64) -> bool {
 
 impl Replicator {
     /// The expired tags that another site has pulled within `window_ms`, or that it cannot be asked about.
+    #[boxed]
     pub async fn used_elsewhere(
         &self,
         repository: &str,

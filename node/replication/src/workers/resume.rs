@@ -3,6 +3,7 @@
 //! Restored tags are older than what the rule sent before, so a target would be rewound. The wait
 //! is stored as the reconciliation error of the rule's cursor, which needs no new feature level.
 
+use roadstead_cluster::boxed;
 use std::collections::BTreeSet;
 
 use roadstead_base::integrity::ownership;
@@ -52,6 +53,7 @@ pub fn rules_to_hold(view: &dyn View, config: &Replication) -> Result<Vec<String
 }
 
 /// Makes a rule wait, and registers it if necessary.
+#[boxed]
 pub async fn hold(metadata: &Metadata, rule: &str) -> Result<(), roadstead_cluster::Error> {
     let name = cursor_name(rule);
     // If this is refused, the rule has no cursor and cannot run either.
@@ -62,6 +64,7 @@ pub async fn hold(metadata: &Metadata, rule: &str) -> Result<(), roadstead_clust
 
 /// Holds push rules that first appear between a restore and its verification. They may have been
 /// added after the backup was taken.
+#[boxed]
 pub async fn hold_new(
     config: &NodeConfig,
     metadata: &Metadata,
@@ -120,6 +123,7 @@ impl Rule {
     }
 
     /// Why the rule must not change either site now.
+    #[boxed]
     pub async fn obstacle(&self) -> Result<Option<String>, roadstead_cluster::Error> {
         if let Err(retired) = self.check_current() {
             return Ok(Some(retired.to_string()));
@@ -136,11 +140,13 @@ impl Rule {
     }
 
     /// Ends the wait.
+    #[boxed]
     pub async fn resume(&self) -> Result<(), roadstead_cluster::Error> {
         set_error(self.local.metadata(), &self.config.name, "").await
     }
 
     /// The digest of `repository:tag` at the target, if it exists there.
+    #[boxed]
     pub async fn current_digest(&self, target: &str) -> Option<String> {
         let (name, tag) = target.split_once(':')?;
         let reference = Reference::Tag(tag.parse().ok()?);

@@ -3,6 +3,7 @@
 mod archive;
 
 use roadstead_auth::Principal;
+use roadstead_cluster::boxed;
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_projects::descriptions::to_html;
 use roadstead_proto::{Digest, Reference, RepositoryName};
@@ -45,6 +46,7 @@ pub enum ChartText {
 
 impl Browser {
     /// Returns a file of a chart that an ordinary client may pull. It does not count as a pull.
+    #[boxed]
     pub async fn chart_file(
         &self,
         principal: &Principal,

@@ -1,5 +1,6 @@
 //! The SBOMs of an image, or of the images in an index.
 
+use roadstead_cluster::boxed;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
@@ -47,6 +48,7 @@ impl Sbom {
 
 impl Browser {
     /// Lists SBOMs, the verified ones of each platform first.
+    #[boxed]
     pub async fn sboms(
         &self,
         principal: &Principal,
@@ -58,6 +60,7 @@ impl Browser {
 
     /// Returns the packages in one of [`Self::sboms`], or `None` if it is too large, unavailable or
     /// of an unknown format.
+    #[boxed]
     pub async fn packages(&self, name: &RepositoryName, sbom: &Sbom) -> Option<Packages> {
         let blob = sbom.blob.parse().ok()?;
         let is_attested = sbom.predicate_type.is_some();
@@ -66,6 +69,7 @@ impl Browser {
     }
 
     /// Returns the file in one of [`Self::sboms`], if that is an attestation that can be read.
+    #[boxed]
     pub async fn attested_file(
         &self,
         name: &RepositoryName,

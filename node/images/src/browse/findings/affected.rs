@@ -4,6 +4,7 @@ mod csv;
 mod text;
 
 use roadstead_auth::Principal;
+use roadstead_cluster::boxed;
 use roadstead_cluster::metadata::state::keys;
 use roadstead_cluster::metadata::state::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, View};
@@ -72,6 +73,7 @@ struct Search {
 impl Browser {
     /// Lists the images that have the vulnerability, advisory or vulnerable package `listing.text`,
     /// in the repositories that match `pattern`, or in all if it is empty.
+    #[boxed]
     pub async fn affected(
         &self,
         principal: &Principal,
@@ -84,6 +86,7 @@ impl Browser {
     }
 
     /// Like [`Self::affected`], with all images on one page.
+    #[boxed]
     pub async fn all_affected(
         &self,
         principal: &Principal,

@@ -6,6 +6,7 @@
 pub(crate) mod csv;
 mod totals;
 
+use roadstead_cluster::boxed;
 use std::cmp::Reverse;
 
 use roadstead_auth::Principal;
@@ -73,6 +74,7 @@ pub struct OverviewQuery<'a> {
 }
 
 impl Browser {
+    #[boxed]
     pub async fn vulnerability_overview(
         &self,
         principal: &Principal,

@@ -1,5 +1,6 @@
 //! The vulnerability reports of an image, or of the images in an index.
 
+use roadstead_cluster::boxed;
 use std::collections::BTreeSet;
 
 use roadstead_auth::Principal;
@@ -35,6 +36,7 @@ pub struct Scan {
 }
 
 impl Browser {
+    #[boxed]
     pub async fn scans(
         &self,
         principal: &Principal,

@@ -1,6 +1,7 @@
 //! The history of a tag, without the client details that the audit log has.
 
 use roadstead_auth::Principal;
+use roadstead_cluster::boxed;
 use roadstead_proto::{RepositoryName, Tag};
 use roadstead_registry::audit;
 use serde::Serialize;
@@ -20,6 +21,7 @@ pub struct TagChange {
 }
 
 impl Browser {
+    #[boxed]
     pub async fn history(
         &self,
         principal: &Principal,

@@ -1,5 +1,6 @@
 //! The images of a repository: each digest once, with its tags.
 
+use roadstead_cluster::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 
 use roadstead_auth::Principal;
@@ -50,6 +51,7 @@ impl Image {
 }
 
 impl Browser {
+    #[boxed]
     pub async fn images(
         &self,
         principal: &Principal,
@@ -66,6 +68,7 @@ impl Browser {
     }
 
     /// Returns the sources that run any image of a repository.
+    #[boxed]
     pub async fn sources_using(&self, name: &RepositoryName) -> Result<BTreeSet<String>, Error> {
         let repository = name.to_string();
         self.read(move |view| {
@@ -95,6 +98,7 @@ impl Browser {
 
     /// Returns the sources that run an image. Only a principal who may change the repository learns
     /// of them, because their names describe the infrastructure.
+    #[boxed]
     pub async fn users(
         &self,
         principal: &Principal,

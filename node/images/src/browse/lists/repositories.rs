@@ -1,5 +1,6 @@
 //! The repository list.
 
+use roadstead_cluster::boxed;
 use std::collections::BTreeMap;
 
 use roadstead_auth::Principal;
@@ -38,6 +39,7 @@ pub(crate) fn load(view: &dyn View, name: &str) -> Result<Option<Repository>, Fa
 }
 
 impl Browser {
+    #[boxed]
     pub async fn repository(
         &self,
         principal: &Principal,
@@ -49,6 +51,7 @@ impl Browser {
         Ok(found.ok_or_else(|| RegistryError::NameUnknown(name.clone()))?)
     }
 
+    #[boxed]
     pub async fn repositories(
         &self,
         principal: &Principal,
@@ -59,6 +62,7 @@ impl Browser {
 
     /// Lists the repositories below a namespace, and the first of its direct child namespaces with
     /// the number of repositories in each. The empty namespace is the whole registry.
+    #[boxed]
     pub async fn namespace(
         &self,
         principal: &Principal,

@@ -1,6 +1,7 @@
 //! Search across repositories by name, tag or digest.
 
 use roadstead_auth::Principal;
+use roadstead_cluster::boxed;
 use roadstead_cluster::metadata::state::keys;
 use roadstead_cluster::metadata::{Fault, Table, View};
 use roadstead_cluster::read;
@@ -101,6 +102,7 @@ fn digest_prefixes(text: &str) -> Vec<String> {
 }
 
 impl Browser {
+    #[boxed]
     pub async fn search(
         &self,
         principal: &Principal,

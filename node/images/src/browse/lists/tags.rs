@@ -1,6 +1,7 @@
 //! The tag list of a repository.
 
 use roadstead_auth::Principal;
+use roadstead_cluster::boxed;
 use roadstead_cluster::metadata::state::keys;
 use roadstead_cluster::metadata::{Fault, Table, View};
 use roadstead_proto::digest_tag::cosign_subject;
@@ -15,6 +16,7 @@ use crate::browse::{Browser, Error, Listing, Page, Sort, Summary, decode, walk};
 
 impl Browser {
     /// `with_attachments` includes the tags under which cosign stores signatures.
+    #[boxed]
     pub async fn tags(
         &self,
         principal: &Principal,
@@ -30,6 +32,7 @@ impl Browser {
     }
 
     /// Lists the tags of one image.
+    #[boxed]
     pub async fn tags_of(
         &self,
         principal: &Principal,

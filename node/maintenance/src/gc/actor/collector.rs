@@ -1,5 +1,6 @@
 //! [`Collector`]: the handle through which the rest of the node uses the actor.
 
+use roadstead_cluster::boxed;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -129,6 +130,7 @@ impl Collector {
     ///
     /// # Errors
     /// [`RegistryError`] if the setting cannot be changed.
+    #[boxed]
     pub async fn set_paused(&self, is_paused: bool) -> Result<(), RegistryError> {
         let metadata = &self.tools.metadata;
         let change = ChangeSettings {
@@ -153,6 +155,7 @@ impl Collector {
     ///
     /// # Errors
     /// [`RegistryError::Unavailable`] if the metadata cannot be read.
+    #[boxed]
     pub async fn status(&self) -> Result<Status, RegistryError> {
         to_registry_result(self.queries.ask(GetStatus).await)
     }

@@ -1,5 +1,6 @@
 //! Image references as operators write them, in which a digest may be shortened.
 
+use roadstead_cluster::boxed;
 use std::fmt;
 use std::str::FromStr;
 
@@ -72,6 +73,7 @@ impl ShortDigest {
     }
 
     /// Expands it to the digest of a manifest in a repository.
+    #[boxed]
     pub async fn in_repository(
         &self,
         metadata: &Metadata,
@@ -96,6 +98,7 @@ pub enum Version {
 
 impl Version {
     /// Returns the digest of the manifest, which must exist.
+    #[boxed]
     pub async fn resolve(
         &self,
         metadata: &Metadata,

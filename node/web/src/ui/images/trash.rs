@@ -165,7 +165,7 @@ fn check_purge(visit: &Visit<'_>, name: &RepositoryName) -> Result<(), WebError>
 async fn purge(visit: &Visit<'_>, target: &Target) -> Result<HttpResponse, WebError> {
     check_purge(visit, &target.repository)?;
     let metadata = &visit.web.metadata;
-    let estimate = trash::purge(None, metadata, target, |_| ()).await?;
+    let estimate = trash::purge(None, metadata, target, &|_| ()).await?;
     let question = Question {
         action: "Purge",
         subject: &target.to_string(),
@@ -181,7 +181,7 @@ async fn purge(visit: &Visit<'_>, target: &Target) -> Result<HttpResponse, WebEr
         return question.ask(visit);
     }
     let access = visit.shared.registry.policy().write_access()?;
-    let mut totals = trash::purge(Some(access), metadata, target, |_| ()).await?;
+    let mut totals = trash::purge(Some(access), metadata, target, &|_| ()).await?;
     if visit.principal()?.is_admin() {
         let replicator = visit.shared.replicator.iter();
         totals
