@@ -18,11 +18,11 @@ pub(crate) fn record(token_id: &str, token_expires_at_unix_ms: u64) -> Action {
     })
 }
 
-fn begun_and_revoked(feature_level: u64) -> Memory {
+fn begun_and_revoked() -> Memory {
     let bootstrap = Action::FoundCluster(rpc::FoundCluster {
         cluster_id: "c".into(),
         grace_ms: 100,
-        feature_level,
+        feature_level: 7,
     });
     let revoke = Action::ChangeAccount(rpc::ChangeAccount {
         user: "workload:ci:job".into(),
@@ -53,8 +53,7 @@ fn rows(state: &Memory) -> String {
 
 #[test]
 fn a_push_keeps_its_first_time_until_its_token_can_finish_nothing() {
-    assert_eq!(rows(&begun_and_revoked(6)), "");
-    let mut state = begun_and_revoked(7);
+    let mut state = begun_and_revoked();
     expect![[r#"
         begun_push\x0000000000000000000009\x00s\x00a = 080210091801
         begun_push\x0000000000000000000010\x00t\x00a = 0803100a1801

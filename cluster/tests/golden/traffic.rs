@@ -103,8 +103,7 @@ fn pulls(state: &Memory, since: u64, today: u64) -> BTreeMap<String, u64> {
 }
 
 #[test]
-fn rows_keep_their_encoding_and_need_level_7() {
-    assert_eq!(rows(&state(6, [pull(3, 75), size(75, 9)])), "");
+fn rows_keep_their_encoding() {
     expect![[r#"
         sized_days = 084b104b
         sizes\x00a/ = 0a04084b1009

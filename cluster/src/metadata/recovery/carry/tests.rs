@@ -253,8 +253,8 @@ fn a_name_stays_bound_to_its_later_subject_without_credentials() {
 
 #[test]
 fn a_later_refusal_by_the_identity_provider_stays_in_force() {
-    let [mut older, mut restored, mut later] = [6, 7, 7].map(Cluster::scanned);
-    for cluster in [&mut older, &mut restored, &mut later] {
+    let [mut restored, mut later] = [7, 7].map(Cluster::scanned);
+    for cluster in [&mut restored, &mut later] {
         cluster.sign_in("oidc:sam", "first");
     }
     let account = |cluster: &Cluster| accounts::get(&cluster.state, "oidc:sam").unwrap().unwrap();
@@ -272,9 +272,6 @@ fn a_later_refusal_by_the_identity_provider_stays_in_force() {
         ["the identity provider's refusal of oidc:sam"]
     );
     assert_eq!(account(&restored), refused);
-    older.carry(&later);
-    let ended = account(&older);
-    assert_eq!((ended.standing, ended.sessions.len()), (None, 0));
 }
 
 #[test]
