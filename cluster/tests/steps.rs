@@ -4,8 +4,8 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 
 use roadstead_cluster::FEATURE_LEVEL;
-use roadstead_cluster::metadata::apply::step_bytes;
 use roadstead_cluster::metadata::state::invariant;
+use roadstead_cluster::metadata::state::step_bytes;
 use roadstead_cluster::metadata::state::view::{Fault, Memory, Row};
 use roadstead_cluster::metadata::upkeep::garbage;
 use roadstead_cluster::metadata::{Table, Transaction, View, apply};

@@ -14,12 +14,12 @@ use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{ChangeAccount, Response};
 use roadstead_proto::rpc::state::{Account, AdminCall, Counter};
 
-use super::apply::refusal::{done, refuse};
 use super::limits::{
     ACCOUNT_CHANGE_BYTES_MAX, ACCOUNT_SESSIONS_MAX, ACCOUNT_TOKENS_MAX, ACCOUNTS_MAX,
 };
 use super::state::moment::Moment;
 use super::state::read::Page;
+use super::state::refusal::{done, refuse};
 use super::state::transaction::Transaction;
 use super::state::view::{Fault, View, ViewExt};
 use super::state::{keys, read};

@@ -1,27 +1,24 @@
 //! The entry point of the state machine, which dispatches each command to its handler.
 
 pub(crate) mod command_level;
-pub(super) mod membership;
-pub(super) mod refusal;
 mod request;
-pub mod step_bytes;
 
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{Command, Response};
 use roadstead_proto::rpc::state::Clock;
 
-use self::refusal::refuse;
 use super::accounts::{robot, signing_key};
 use super::content::{activity, blob, deletion, import, manifest, repository, upload};
 use super::policies::scans::commands as scans;
 use super::policies::{in_use, policy, retention, usage};
 use super::recovery::trash;
 use super::state::moment::Moment;
+use super::state::refusal::refuse;
 use super::state::transaction::Transaction;
 use super::state::view::{Fault, View, ViewExt};
 use super::state::{keys, read};
-use super::upkeep::{collection, forced};
+use super::upkeep::{collection, forced, membership};
 use super::{accounts, events, level, pair};
 
 /// Applies one command. The outcome depends only on the state and the command.

@@ -17,12 +17,12 @@ use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::rpc::state::{AdminCall, Caller, Counter, Cursor, Event, Presence};
 
 use self::project_events::Indexer;
-use super::apply::refusal::{done, refuse};
 use super::level;
 use super::limits::{CURSORS_MAX, EVENTS_PER_TRIM};
 use super::recovery::deleted;
 use super::state::keys::{Prefix, Table};
 use super::state::moment::Moment;
+use super::state::refusal::{done, refuse};
 use super::state::transaction::Transaction;
 use super::state::view::{Fault, View, ViewExt};
 use super::state::{keys, read};

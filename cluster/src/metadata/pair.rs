@@ -22,12 +22,12 @@ use roadstead_proto::rpc::sites::{ChangePair, News, Pair, Position, Role, queued
 pub use self::departures::refusal;
 pub use self::terms::lacks_revocations;
 use super::accounts::resources::export::last_applied;
-use super::apply::refusal::{done, refuse};
 use super::content::activity;
 use super::limits::PAIR_REPORT_MS;
 use super::policies::policy;
 use super::state::keys;
 use super::state::moment::Moment;
+use super::state::refusal::{done, refuse};
 use super::state::transaction::Transaction;
 use super::state::view::{Fault, View, ViewExt};
 

@@ -24,8 +24,8 @@ use serde_json::{Value as Json, json};
 pub use self::accounts::validate_owned_name;
 use self::limits::{DESCRIPTION_BYTES_MAX, FILE_BYTES_MAX};
 pub use self::project::{
-    ONLY_RETENTION, parse_role, parse_visibility, role_name,
-    validate_policy as validate_project_policy, visibility_name,
+    ONLY_RETENTION, parse_role, parse_visibility, role_name, validate_project_policy,
+    visibility_name,
 };
 pub use crate::reading::json_schema::check_types;
 use crate::reading::json_schema::{for_api, for_editors};

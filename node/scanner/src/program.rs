@@ -300,7 +300,9 @@ impl Program {
         let (report, sbom) = (directory.join(REPORT_FILE), directory.join(SBOM_FILE));
         let recording = Recording {
             scanner: Some(self.kind.name()),
-            ..Recording::default()
+            has_sources: false,
+            lacks_packages: false,
+            end_of_life: None,
         };
         let read = spawn_blocking(move || {
             let report = reduce::read(&report)?;

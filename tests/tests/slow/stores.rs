@@ -25,11 +25,4 @@ mod stateless;
 mod swift;
 mod upload_memory;
 
-mod s3 {
-    mod down;
-    mod inspector;
-    mod leftovers;
-    mod middleware;
-    mod requests;
-    mod start;
-}
+mod s3;

@@ -2,7 +2,8 @@
 //!
 //! The compiler reports no `pub` item as dead code. This rule requires `pub(crate)` for the functions,
 //! constants and fields that no other crate names, so that the compiler checks those. It compares
-//! names only, and so misses an item that shares its name with a used one.
+//! names only, and so misses an item that shares its name with a used one. A field that
+//! another crate fills only with `..` must be named there.
 
 use std::collections::{BTreeSet, HashMap};
 

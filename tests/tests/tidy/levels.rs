@@ -12,7 +12,7 @@ fn feature_levels_are_in_one_module_that_imports_nothing() {
             continue;
         };
         let forbidden: &[&str] = match name {
-            "level.rs" | "state/moment.rs" => &["super::", "crate::"],
+            "level.rs" | "state/moment.rs" => &["use ", "super::"],
             _ => &["LEVEL: u64", "::apply::"],
         };
         let code = file.production();

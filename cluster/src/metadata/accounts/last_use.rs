@@ -4,9 +4,9 @@ use roadstead_proto::rpc::metadata::record_use::Owner;
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{RecordUse, Response};
 
-use crate::metadata::apply::refusal::{done, refuse};
 use crate::metadata::state::keys;
 use crate::metadata::state::moment::Moment;
+use crate::metadata::state::refusal::{done, refuse};
 use crate::metadata::state::transaction::Transaction;
 use crate::metadata::state::view::{Fault, View, ViewExt};
 

@@ -8,12 +8,12 @@ use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{ChangeAccount, RecordPush, Response};
 use roadstead_proto::rpc::state::{BegunPush, Counter};
 
-use crate::metadata::apply::refusal::{done, refuse};
 use crate::metadata::level;
 use crate::metadata::limits::{FINISHING_MS, PUSHES_SWEPT_MAX};
 use crate::metadata::state::keys::{is_valid_part, pushes as keys};
 use crate::metadata::state::moment::Moment;
 use crate::metadata::state::read;
+use crate::metadata::state::refusal::{done, refuse};
 use crate::metadata::state::transaction::Transaction;
 use crate::metadata::state::view::{Fault, View, ViewExt};
 

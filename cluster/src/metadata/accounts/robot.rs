@@ -5,13 +5,13 @@ use roadstead_proto::rpc::metadata::{CreateRobot, Response, RevokeRobot, RotateR
 use roadstead_proto::rpc::state::{Grant, Robot};
 
 use super::imported;
-use crate::metadata::apply::refusal::{done, refuse};
 use crate::metadata::limits::{
     ROBOT_ACTIONS_MAX, ROBOT_DESCRIPTION_BYTES_MAX, ROBOT_FIELD_BYTES_MAX, ROBOT_GRANTS_MAX,
     ROBOTS_MAX,
 };
 use crate::metadata::state::keys;
 use crate::metadata::state::moment::Moment;
+use crate::metadata::state::refusal::{done, refuse};
 use crate::metadata::state::transaction::Transaction;
 use crate::metadata::state::view::{Fault, View, ViewExt};
 

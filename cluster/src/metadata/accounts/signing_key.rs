@@ -6,8 +6,8 @@ use roadstead_proto::rpc::metadata::{PublishSigningKey, Response};
 use roadstead_proto::rpc::state::SigningKey;
 
 use crate::metadata::Table;
-use crate::metadata::apply::refusal::{done, refuse};
 use crate::metadata::limits::SIGNING_KEY_BYTES_MAX;
+use crate::metadata::state::refusal::{done, refuse};
 use crate::metadata::state::transaction::Transaction;
 use crate::metadata::state::view::{Fault, View, ViewExt};
 use crate::metadata::state::{keys, read};

@@ -8,10 +8,10 @@ use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{Origin, Response};
 use roadstead_proto::rpc::state::Member;
 
-use super::refusal::refuse;
 use crate::metadata::Table;
 use crate::metadata::limits::REQUESTS_DROPPED_MAX;
 use crate::metadata::state::keys;
+use crate::metadata::state::refusal::refuse;
 use crate::metadata::state::transaction::Transaction;
 use crate::metadata::state::view::{Fault, View, ViewExt};
 

@@ -5,10 +5,10 @@ use roadstead_proto::rpc::metadata::{OriginTimes, RecordPulls, Response};
 use roadstead_proto::rpc::policy::Policy;
 use roadstead_proto::rpc::state::{Activity, Counter};
 
-use crate::metadata::apply::refusal::done;
 use crate::metadata::limits::PULL_RESOLUTION_MS;
 use crate::metadata::state::keys;
 use crate::metadata::state::moment::Moment;
+use crate::metadata::state::refusal::done;
 use crate::metadata::state::transaction::Transaction;
 use crate::metadata::state::view::{Fault, View, ViewExt};
 

@@ -7,13 +7,13 @@ use roadstead_proto::rpc::state::event::Kind;
 
 use super::hold::{link, renew, unlink};
 use super::manifest;
-use crate::metadata::apply::refusal::{done, refuse, refuse_with_details};
 use crate::metadata::events::{event, notices};
 use crate::metadata::limits::REFERENCES_NAMED_MAX;
 use crate::metadata::policies::usage;
 use crate::metadata::state::keys;
 use crate::metadata::state::moment::Moment;
 use crate::metadata::state::read::is_deleting;
+use crate::metadata::state::refusal::{done, refuse, refuse_with_details};
 use crate::metadata::state::transaction::Transaction;
 use crate::metadata::state::view::{Fault, View, ViewExt};
 use crate::metadata::upkeep::store_move;

@@ -10,8 +10,6 @@ use roadstead_proto::rpc::state::{Deletion, Manifest};
 
 use super::manifest::{remove, remove_tag, renew_unheld};
 use super::repository;
-use crate::metadata::apply::refusal::{deletion, refuse};
-use crate::metadata::apply::step_bytes::{StepBytes, step_limit};
 use crate::metadata::events::event;
 use crate::metadata::limits::{REFERRERS_PER_DELETION_STEP, TAGS_PER_DELETION_STEP};
 use crate::metadata::policies::{immutability, scans};
@@ -20,6 +18,8 @@ use crate::metadata::recovery::{deleted, trash};
 use crate::metadata::state::keys;
 use crate::metadata::state::moment::Moment;
 use crate::metadata::state::read::is_deleting;
+use crate::metadata::state::refusal::{deletion, refuse};
+use crate::metadata::state::step_bytes::{StepBytes, step_limit};
 use crate::metadata::state::transaction::Transaction;
 use crate::metadata::state::view::{Fault, View, ViewExt};
 

@@ -8,11 +8,11 @@ use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{Response, SetDescription};
 use roadstead_proto::rpc::state::Description;
 
-use crate::metadata::apply::refusal::{refuse, respond};
 use crate::metadata::events::{CHANGE_DESCRIPTION, repository_call};
 use crate::metadata::limits::DESCRIPTION_BYTES_MAX;
 use crate::metadata::state::keys::description as keys;
 use crate::metadata::state::moment::Moment;
+use crate::metadata::state::refusal::{refuse, respond};
 use crate::metadata::state::transaction::Transaction;
 use crate::metadata::state::view::{Fault, View, ViewExt, for_each};
 use crate::metadata::state::{keys as all, read};

@@ -19,10 +19,10 @@ use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::rpc::state::{Blob, Import, ImportMark, Tag, object};
 
 use super::{hold, manifest};
-use crate::metadata::apply::refusal::{done, refuse};
 use crate::metadata::level;
 use crate::metadata::policies::{retention, usage};
 use crate::metadata::state::moment::Moment;
+use crate::metadata::state::refusal::{done, refuse};
 use crate::metadata::state::transaction::Transaction;
 use crate::metadata::state::view::{Fault, View, ViewExt};
 use crate::metadata::state::{keys, read};

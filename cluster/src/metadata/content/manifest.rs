@@ -15,7 +15,6 @@ use roadstead_proto::rpc::state::{Contents, Event, Manifest, ManifestBody, Prese
 use self::replica::{add_pull_rule, is_superseded, tag_time, undoes_revocation, update_push_time};
 use super::activity;
 use super::hold::{renew, repository_or_new, retain};
-use crate::metadata::apply::refusal::{done, refuse, refuse_with_details};
 use crate::metadata::events::{event, notices};
 use crate::metadata::level;
 use crate::metadata::policies::{immutability, policy, scans, usage};
@@ -23,6 +22,7 @@ use crate::metadata::recovery::deleted::Subject;
 use crate::metadata::recovery::{deleted, trash};
 use crate::metadata::state::moment::Moment;
 use crate::metadata::state::read::is_deleting;
+use crate::metadata::state::refusal::{done, refuse, refuse_with_details};
 use crate::metadata::state::transaction::Transaction;
 use crate::metadata::state::view::{Fault, View, ViewExt};
 use crate::metadata::state::{keys, read};

@@ -10,8 +10,6 @@ use super::deletion::new_progress;
 use super::description;
 use super::hold::unlink;
 use super::manifest::{remove, remove_tag};
-use crate::metadata::apply::refusal::{deletion, refuse};
-use crate::metadata::apply::step_bytes::{StepBytes, chosen_part, step_limit};
 use crate::metadata::events::event;
 use crate::metadata::level;
 use crate::metadata::limits::{
@@ -23,6 +21,8 @@ use crate::metadata::recovery::deleted::Subject;
 use crate::metadata::recovery::{deleted, trash};
 use crate::metadata::state::keys;
 use crate::metadata::state::moment::Moment;
+use crate::metadata::state::refusal::{deletion, refuse};
+use crate::metadata::state::step_bytes::{StepBytes, chosen_part, step_limit};
 use crate::metadata::state::transaction::Transaction;
 use crate::metadata::state::view::{Fault, View, ViewExt};
 use crate::metadata::upkeep::removed;

@@ -7,9 +7,9 @@ use roadstead_proto::rpc::metadata::Response;
 use roadstead_proto::rpc::policy::{RecordSighting, Sighting, SightingSlot};
 use roadstead_proto::rpc::state::Counter;
 
-use crate::metadata::apply::refusal::done;
 use crate::metadata::limits::{SIGHTING_HOLDERS_MAX, SIGHTINGS_MAX};
 use crate::metadata::state::keys::sightings as keys;
+use crate::metadata::state::refusal::done;
 use crate::metadata::state::transaction::Transaction;
 use crate::metadata::state::view::{Fault, View, ViewExt};
 use crate::metadata::state::{keys as all, read};

@@ -3,9 +3,9 @@
 use roadstead_proto::rpc::metadata::{RecordDeliveries, Response};
 use roadstead_proto::rpc::state::Delivery;
 
-use crate::metadata::apply::refusal::done;
 use crate::metadata::limits::DELIVERIES_MAX;
 use crate::metadata::state::keys;
+use crate::metadata::state::refusal::done;
 use crate::metadata::state::transaction::Transaction;
 use crate::metadata::state::view::{Fault, View, ViewExt};
 

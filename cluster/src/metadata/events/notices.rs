@@ -8,10 +8,10 @@ use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::rpc::state::{Event, Notice};
 
 use super::event;
-use crate::metadata::apply::refusal::{done, refuse};
 use crate::metadata::level;
 use crate::metadata::limits::NOTICE_BYTES_MAX;
 use crate::metadata::state::read;
+use crate::metadata::state::refusal::{done, refuse};
 use crate::metadata::state::transaction::Transaction;
 use crate::metadata::state::view::{Fault, View};
 

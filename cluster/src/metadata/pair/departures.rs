@@ -14,9 +14,9 @@ use roadstead_proto::rpc::state::{Account, Presence, Robot};
 
 use super::{POLICY_FILE_USER, USER, accounts as shared, queue, revocations};
 use crate::metadata::accounts::resources::robot_entry;
-use crate::metadata::apply::refusal::{done, respond};
 use crate::metadata::policies::policy;
 use crate::metadata::state::moment::Moment;
+use crate::metadata::state::refusal::{done, respond};
 use crate::metadata::state::transaction::Transaction;
 use crate::metadata::state::view::{Fault, View, ViewExt};
 use crate::metadata::state::{keys, read};

@@ -12,8 +12,8 @@ use roadstead_proto::wildcard;
 
 pub use self::signatures::check_tag as check_signature_tag;
 use crate::metadata::accounts::resources;
-use crate::metadata::apply::refusal::{refuse, refuse_with_details};
 use crate::metadata::limits::{IMMUTABILITY_INDEXES_MAX, IMMUTABILITY_TAGS_MAX, ROWS_PER_SCAN};
+use crate::metadata::state::refusal::{refuse, refuse_with_details};
 use crate::metadata::state::view::{Fault, View, ViewExt};
 use crate::metadata::state::{keys, read};
 

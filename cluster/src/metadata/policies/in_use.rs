@@ -12,11 +12,11 @@ use roadstead_proto::rpc::metadata::{ChangeInUse, ReportBegun, Response};
 use roadstead_proto::rpc::state::{InUseImage, InUseSource, Presence};
 use roadstead_proto::wildcard;
 
-use crate::metadata::apply::refusal::{deletion, done, refuse, respond};
 use crate::metadata::limits::{IN_USE_IMAGES_MAX, IN_USE_IMAGES_PER_STEP, IN_USE_SOURCES_MAX};
 use crate::metadata::state::keys as all;
 use crate::metadata::state::keys::in_use as keys;
 use crate::metadata::state::moment::Moment;
+use crate::metadata::state::refusal::{deletion, done, refuse, respond};
 use crate::metadata::state::transaction::Transaction;
 use crate::metadata::state::view::{Fault, View, ViewExt, for_each};
 

@@ -8,13 +8,13 @@ use roadstead_proto::rpc::state::Counter;
 
 pub use super::immutability::{Immutability, check_signature_tag, immutability, is_immutable};
 use crate::metadata::accounts::resources;
-use crate::metadata::apply::refusal::{done, refuse};
 use crate::metadata::content::activity;
 use crate::metadata::level;
 use crate::metadata::limits::POLICY_BYTES_MAX;
 use crate::metadata::state::keys::policy as keys;
 use crate::metadata::state::moment::Moment;
 use crate::metadata::state::read;
+use crate::metadata::state::refusal::{done, refuse};
 use crate::metadata::state::transaction::Transaction;
 use crate::metadata::state::view::{Fault, View, ViewExt};
 

@@ -14,11 +14,11 @@ use roadstead_proto::rpc::state::record_traffic::Repository;
 use roadstead_proto::rpc::state::{AccountTraffic, RecordTraffic, Traffic, TrafficCounts};
 
 use crate::metadata::Reach;
-use crate::metadata::apply::refusal::{done, refuse};
 use crate::metadata::content::activity;
 use crate::metadata::limits::{TRAFFIC_ACCOUNTS_MAX, TRAFFIC_DAYS, TRAFFIC_ENTRIES_MAX};
 use crate::metadata::state::keys as all;
 use crate::metadata::state::keys::{Table, traffic as keys};
+use crate::metadata::state::refusal::{done, refuse};
 use crate::metadata::state::transaction::Transaction;
 use crate::metadata::state::view::{Fault, View, ViewExt, decode};
 

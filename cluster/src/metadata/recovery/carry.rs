@@ -17,14 +17,14 @@ use roadstead_proto::rpc::state::{AdminCall, Blob, Caller, Event, Object, Restor
 
 use self::revocations::Revocations;
 use crate::metadata::accounts::imported;
-use crate::metadata::apply::membership;
-use crate::metadata::apply::refusal::done;
 use crate::metadata::content::{import, upload};
 use crate::metadata::policies::{scans, usage};
 use crate::metadata::state::moment::Moment;
+use crate::metadata::state::refusal::done;
 use crate::metadata::state::transaction::{Changes, Transaction};
 use crate::metadata::state::view::{Fault, View, ViewExt};
 use crate::metadata::state::{keys, read};
+use crate::metadata::upkeep::membership;
 use crate::metadata::upkeep::store_move;
 use crate::metadata::{events, level};
 

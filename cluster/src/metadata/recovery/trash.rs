@@ -30,10 +30,10 @@ pub use self::read::{
 pub use self::used::{Use, may_be_used, removed_tag, tagged_repositories, use_of};
 pub use self::walk::{Next, entries_within, walk};
 use crate::image;
-use crate::metadata::apply::refusal::refuse;
 use crate::metadata::level;
 use crate::metadata::state::keys;
 use crate::metadata::state::moment::Moment;
+use crate::metadata::state::refusal::refuse;
 use crate::metadata::state::transaction::Transaction;
 use crate::metadata::state::view::{Fault, View, ViewExt};
 

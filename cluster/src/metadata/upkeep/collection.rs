@@ -11,13 +11,13 @@ use roadstead_proto::rpc::state::{Link, Manifest, Settings, object};
 
 use super::removed;
 use crate::image;
-use crate::metadata::apply::refusal::{done, respond};
 use crate::metadata::content::hold::unlink;
 use crate::metadata::content::{deletion, upload};
 use crate::metadata::recovery::trash;
 use crate::metadata::state::keys;
 use crate::metadata::state::moment::Moment;
 use crate::metadata::state::read::is_deleting;
+use crate::metadata::state::refusal::{done, respond};
 use crate::metadata::state::transaction::Transaction;
 use crate::metadata::state::view::{Fault, View, ViewExt};
 

@@ -9,10 +9,10 @@ use roadstead_proto::rpc::metadata::{LinkName, ManifestName, UploadName};
 use roadstead_proto::rpc::state::{Blob, Object, Presence, Reclaimed, Repository, Upload, object};
 
 use super::collection::has_live_subject;
-use crate::metadata::apply::step_bytes::StepBytes;
 use crate::metadata::state::keys;
 use crate::metadata::state::keys::Prefix;
 use crate::metadata::state::read::is_deleting;
+use crate::metadata::state::step_bytes::StepBytes;
 use crate::metadata::state::view::{Fault, View, ViewExt};
 
 /// The number of scanned rows after which a filtered page ends, even if it is not full.

@@ -3,8 +3,8 @@
 use roadstead_proto::rpc::metadata::Response;
 use roadstead_proto::rpc::state::Scrub;
 
-use crate::metadata::apply::refusal::done;
 use crate::metadata::state::keys;
+use crate::metadata::state::refusal::done;
 use crate::metadata::state::transaction::Transaction;
 use crate::metadata::state::view::{Fault, View, ViewExt};
 

@@ -16,10 +16,10 @@ use roadstead_proto::rpc::state::store_move::Phase;
 use roadstead_proto::rpc::state::{Object, StoreMove};
 
 use super::garbage::Page;
-use crate::metadata::apply::refusal::{done, refuse};
 use crate::metadata::content::import;
 use crate::metadata::state::keys::{Prefix, Table};
 use crate::metadata::state::moment::Moment;
+use crate::metadata::state::refusal::{done, refuse};
 use crate::metadata::state::transaction::Transaction;
 use crate::metadata::state::view::{Fault, View, ViewExt};
 use crate::metadata::state::{keys, read};

@@ -91,7 +91,10 @@ pub(crate) async fn change(
     let mut client = PoliciesClient::new(node.channel.clone());
     let current = client.get_policy(GetPolicyRequest {}).await;
     let current = current.map_err(|status| node.rejected(&status))?;
-    let summary = changes::describe(&current.into_inner().policy.unwrap_or_default(), &policy);
+    let current = current.into_inner().policy.unwrap_or_default();
+    let mut resulting = policy.clone();
+    roadstead_policy::blocks::keep(&current, &mut resulting);
+    let summary = changes::describe(&current, &resulting);
     let request = ApplyPolicyRequest {
         policy: Some(policy.clone()),
         dry_run,

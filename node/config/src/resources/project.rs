@@ -253,7 +253,7 @@ fn validate_member(project: &str, member: &Member) -> Checked {
     }
 }
 
-pub fn validate_policy(project: &str, policy: &Policy) -> Checked {
+pub fn validate_project_policy(project: &str, policy: &Policy) -> Checked {
     Ok(check_policy(project, policy)?)
 }
 

@@ -45,7 +45,8 @@ impl Account {
             user: User {
                 name,
                 groups,
-                ..User::default()
+                password_version: 0,
+                subject: None,
             },
             robot: None,
             status,

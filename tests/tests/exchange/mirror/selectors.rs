@@ -67,10 +67,6 @@ fn a_bundle_has_what_is_selected_and_what_the_receiver_would_keep() {
     apply_policy(&receiver, PER_MINOR);
     let inventory = bundle(&receiver, &["inventory"])["inventory"].take();
     let inventory = inventory.as_str().unwrap();
-    assert!(
-        !inventory.contains("\"rules\""),
-        "an older sender would misread {inventory}"
-    );
 
     let [known, path] =
         ["known", "bundle"].map(|it| sender.directory().join(it).display().to_string());

@@ -77,6 +77,7 @@ fn a_policy_keeps_the_entries_of_the_command_and_says_so() {
             applied.stdout.contains("only `roadstead image unblock`"),
             "{applied:?}"
         );
+        assert!(!applied.stdout.contains("-blocklist"), "{}", applied.stdout);
         app.get_manifest("v1").expect(403);
     }
     assert_eq!(run_cli_json(&registry, &["policy", "show"])["revision"], 2);

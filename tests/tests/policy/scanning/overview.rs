@@ -52,7 +52,7 @@ fn the_overview_ranks_findings_by_running_images_in_every_format() {
     ];
     let printed = cli(&registry, "vulnerabilities overview --csv").expect_exit(0);
     assert_eq!(Vec::from_iter(printed.stdout.lines()), csv);
-    for path in [path, "ui/vulnerabilities"] {
+    for path in [path, "/ui/vulnerabilities"] {
         let export = client.get(&format!("{path}?format=csv")).expect(200);
         assert_eq!(Vec::from_iter(text(&export).lines()), csv);
         assert!(export.header("content-type").starts_with("text/csv"));

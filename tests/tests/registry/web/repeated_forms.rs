@@ -15,13 +15,15 @@ use crate::access::auth::fixture::{HTPASSWD, entry, write};
 use crate::exchange::mirror::scenario::url;
 
 /// The templates whose forms this file submits.
-const TESTED: &str = "admin/cache admin/caches admin/delivery admin/free admin/groups \
-    admin/remote_parts admin/replication admin/rule admin/storage admin/users base block confirm \
-    copy describe parts password policy_editor project/members project/settings project/webhooks \
-    projects robot_list tokens trash webhook_parts";
+const TESTED: &str = "access/robot_list account/password account/tokens admin/cache admin/caches \
+    admin/delivery admin/free admin/groups admin/remote_parts admin/replication admin/rule \
+    admin/storage admin/users images/block images/copy images/describe images/trash page/base \
+    page/confirm page/parts page/webhook_parts policy/policy_editor project/members \
+    project/projects project/settings project/webhooks";
 
 /// `gate::exceptions` repeats the first two forms. The others only sign in.
-const ELSEWHERE: &str = "artifact/vulnerabilities exception cli_login login";
+const ELSEWHERE: &str =
+    "images/artifact/vulnerabilities vulnerabilities/exception account/cli_login account/login";
 
 type Values<'a> = &'a [(&'a str, &'a str)];
 
@@ -422,7 +424,9 @@ fn every_form_has_the_shared_fields_and_is_tested() {
                 let form = rest.split("</form>").next().unwrap();
                 assert!(form.contains("csrf()"), "{}", name.display());
                 // After Back, a browser would restore old values next to the current version.
-                let is_login = ["login", "password"].iter().any(|it| name == Path::new(it));
+                let is_login = ["account/login", "account/password"]
+                    .iter()
+                    .any(|it| name == Path::new(it));
                 let restores = !form.starts_with(" autocomplete=\"off\"");
                 assert_eq!(restores, is_login, "{}", name.display());
                 found.push(name.display().to_string());

@@ -14,11 +14,11 @@ use roadstead_proto::rpc::state::{AdminCall, Counter, Credential, Event, Robot, 
 
 use super::{cursors, deleted, has_content, kind_name, kind_of, policies, project_of, robot_entry};
 use crate::metadata::accounts::{imported, robot};
-use crate::metadata::apply::refusal::{done, refuse};
 use crate::metadata::limits::{RESOURCE_BYTES_MAX, RESOURCE_CHANGES_MAX, ROBOTS_MAX};
 use crate::metadata::policies::policy;
 use crate::metadata::state::keys;
 use crate::metadata::state::moment::Moment;
+use crate::metadata::state::refusal::{done, refuse};
 use crate::metadata::state::transaction::Transaction;
 use crate::metadata::state::view::{Fault, View, ViewExt};
 use crate::metadata::{accounts, events, level};

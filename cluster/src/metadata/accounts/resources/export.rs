@@ -10,11 +10,11 @@ use roadstead_proto::rpc::state::{Presence, Robot};
 
 use super::{change, deleted, kind_of};
 use crate::metadata::accounts::{imported, robot};
-use crate::metadata::apply::refusal::{done, refuse};
 use crate::metadata::content::activity;
 use crate::metadata::limits::{POLICY_BYTES_MAX, ROBOTS_MAX};
 use crate::metadata::policies::policy;
 use crate::metadata::state::moment::Moment;
+use crate::metadata::state::refusal::{done, refuse};
 use crate::metadata::state::transaction::Transaction;
 use crate::metadata::state::view::{Fault, View, ViewExt, for_each};
 use crate::metadata::state::{keys, read};

@@ -6,9 +6,9 @@ use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::response::Outcome;
 
 use super::check_image_deletion;
-use crate::metadata::apply::refusal::refuse_with_details;
 use crate::metadata::limits::ROWS_PER_SCAN;
 use crate::metadata::policies::retention::attached_to;
+use crate::metadata::state::refusal::refuse_with_details;
 use crate::metadata::state::view::ViewExt;
 use crate::metadata::state::{keys, read};
 use crate::metadata::{Fault, View, level};

@@ -11,13 +11,13 @@ use roadstead_proto::rpc::scans::{
 
 use super::queue::{Change, LEASED, begin_generation, first, lane_of};
 use super::{attachments, findings, leased, newest_unix_ms, notice, scan, status, verdicts};
-use crate::metadata::apply::refusal::{done, refuse, respond};
 use crate::metadata::limits::{
     SCAN_EXPIRIES_PER_LEASE, SCAN_LOST_LEASES_MAX, SCAN_PLATFORMS_MAX, SCAN_POSTPONED_MAX_MS,
     SCAN_RETRY_MAX_MS, SCAN_RETRY_MIN_MS, SCANNER_SEEN_MS, SCANNERS_MAX,
 };
 use crate::metadata::state::moment::Moment;
 use crate::metadata::state::read;
+use crate::metadata::state::refusal::{done, refuse, respond};
 use crate::metadata::{Fault, Transaction, View, level};
 
 /// What a request for a job would achieve.

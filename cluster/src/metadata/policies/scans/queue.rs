@@ -6,10 +6,10 @@ use roadstead_proto::rpc::state::{Counter, Manifest, Presence};
 
 use super::scannable::{Class, classify_at, classify_stored_at};
 use super::{SCANNERS, State, revision, scan, status, verdicts, workloads};
-use crate::metadata::apply::step_bytes::{StepBytes, step_limit};
 use crate::metadata::limits::{ROWS_PER_SCAN, SCAN_SWEEP_BYTES};
 use crate::metadata::state::keys::{Prefix, Table, scans as keys};
 use crate::metadata::state::moment::Moment;
+use crate::metadata::state::step_bytes::{StepBytes, step_limit};
 use crate::metadata::state::view::ViewExt;
 use crate::metadata::state::{keys as all, read};
 use crate::metadata::{Fault, Transaction, View, level};

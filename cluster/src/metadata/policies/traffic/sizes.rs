@@ -9,10 +9,10 @@ use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::state::{RecordSizes, SizeHistory, SizedDays};
 
 use super::{expired, oldest_day};
-use crate::metadata::apply::refusal::{done, refuse};
 use crate::metadata::limits::TRAFFIC_EXPIRED_MAX;
 use crate::metadata::policies::usage;
 use crate::metadata::state::keys::{Table, traffic as keys};
+use crate::metadata::state::refusal::{done, refuse};
 use crate::metadata::state::transaction::Transaction;
 use crate::metadata::state::view::{Fault, View, ViewExt, for_each};
 use crate::metadata::state::{keys as all, read};

@@ -5,11 +5,11 @@
 use roadstead_proto::rpc::metadata::Response;
 use roadstead_proto::rpc::state::UsageBackfill;
 
-use crate::metadata::apply::refusal::done;
 use crate::metadata::content::activity;
 use crate::metadata::limits::ROWS_PER_BACKFILL_STEP;
 use crate::metadata::state::keys;
 use crate::metadata::state::moment::Moment;
+use crate::metadata::state::refusal::done;
 use crate::metadata::state::view::ViewExt;
 use crate::metadata::{Fault, Table, Transaction, View};
 

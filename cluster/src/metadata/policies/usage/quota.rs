@@ -7,9 +7,9 @@ use roadstead_proto::rpc::metadata::{QuotaExcess, Response};
 use roadstead_proto::rpc::state::PrefixUsage;
 
 use super::{Share, prefix, prefixes_of, share_under};
-use crate::metadata::apply::refusal::refuse_quota;
 use crate::metadata::level;
 use crate::metadata::limits::{PENDING_QUOTA_FACTOR, QUOTA_MANIFEST_BYTES, QUOTA_MANIFEST_DIVISOR};
+use crate::metadata::state::refusal::refuse_quota;
 use crate::metadata::state::view::{Fault, View, ViewExt};
 use crate::metadata::state::{keys, read};
 

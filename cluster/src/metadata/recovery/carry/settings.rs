@@ -9,9 +9,9 @@ use roadstead_proto::rpc::state::Presence;
 
 use super::{Amendment, Later, is_placeholder};
 use crate::metadata::accounts::{imported, resources};
-use crate::metadata::apply::refusal::done;
 use crate::metadata::policies::{in_use, policy};
 use crate::metadata::state::keys;
+use crate::metadata::state::refusal::done;
 use crate::metadata::state::view::{Fault, View, ViewExt};
 
 impl Amendment<'_> {

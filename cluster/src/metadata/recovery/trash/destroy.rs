@@ -6,13 +6,13 @@ use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{ExpireTrash, PurgeTrash, Response, TrashChanged};
 
 use super::{at_ms, period_ms, rows};
-use crate::metadata::apply::refusal::respond;
-use crate::metadata::apply::step_bytes::{StepBytes, step_limit};
 use crate::metadata::content::hold::unlink;
 use crate::metadata::events::{PURGE_CONTENT, repository_call};
 use crate::metadata::limits::TRASH_ROWS_PER_STEP;
 use crate::metadata::state::keys::trash as keys;
 use crate::metadata::state::moment::Moment;
+use crate::metadata::state::refusal::respond;
+use crate::metadata::state::step_bytes::{StepBytes, step_limit};
 use crate::metadata::state::view::ViewExt;
 use crate::metadata::state::{keys as live, read};
 use crate::metadata::upkeep::removed;

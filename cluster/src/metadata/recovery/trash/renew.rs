@@ -6,11 +6,11 @@ use roadstead_proto::rpc::state::{Counter, TrashRecord};
 
 use super::read::{self as trash, Unit};
 use super::{at_ms, rows};
-use crate::metadata::apply::refusal::respond;
-use crate::metadata::apply::step_bytes::{StepBytes, step_limit};
 use crate::metadata::limits::TRASH_ROWS_PER_STEP;
 use crate::metadata::state::keys::trash as keys;
 use crate::metadata::state::moment::Moment;
+use crate::metadata::state::refusal::respond;
+use crate::metadata::state::step_bytes::{StepBytes, step_limit};
 use crate::metadata::state::transaction::Transaction;
 use crate::metadata::state::view::ViewExt;
 use crate::metadata::{Fault, View};

@@ -12,14 +12,14 @@ use roadstead_proto::rpc::state::{Activity, Manifest, Tag, TrashedManifest};
 
 use super::read::{self as trash, Unit};
 use super::rows;
-use crate::metadata::apply::refusal::{refuse, refuse_with_details, respond};
-use crate::metadata::apply::step_bytes::{StepBytes, step_limit};
 use crate::metadata::content::{activity, description, hold, manifest};
 use crate::metadata::limits::TRASH_ROWS_PER_STEP;
 use crate::metadata::policies::usage;
 use crate::metadata::recovery::deleted;
 use crate::metadata::state::keys::trash as keys;
 use crate::metadata::state::moment::Moment;
+use crate::metadata::state::refusal::{refuse, refuse_with_details, respond};
+use crate::metadata::state::step_bytes::{StepBytes, step_limit};
 use crate::metadata::state::view::ViewExt;
 use crate::metadata::state::{keys as live, read};
 use crate::metadata::{Fault, Transaction, View, level};

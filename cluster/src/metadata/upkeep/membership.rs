@@ -8,11 +8,11 @@ use roadstead_proto::rpc::metadata::{
 };
 use roadstead_proto::rpc::state::{Member, Settings};
 
-use super::refusal::{done, refuse, respond};
 use crate::metadata::accounts::signing_key;
 use crate::metadata::level;
 use crate::metadata::policies::usage;
 use crate::metadata::state::moment::Moment;
+use crate::metadata::state::refusal::{done, refuse, respond};
 use crate::metadata::state::transaction::Transaction;
 use crate::metadata::state::view::{Fault, View, ViewExt};
 use crate::metadata::state::{keys, read};
