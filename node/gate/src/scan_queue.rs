@@ -1,6 +1,6 @@
 //! The registry's side of scanning: requests for scans, their status, and the workers' jobs.
 //!
-//! `roadstead_cluster::scans` keeps the queue and the verdicts. [`roadstead_scanner`] is the worker.
+//! `roadstead_cluster::scans` keeps the queue and the verdicts. `roadstead-scanner` is the worker.
 
 mod databases;
 pub mod health;

@@ -61,7 +61,7 @@ pub(crate) async fn wait(error: String) {
 }
 
 impl Outage {
-    /// Like [`bootstrap::join_or_bootstrap`], but connects the store in the background.
+    /// Like [`super::joining::join_or_bootstrap`], but connects the store in the background.
     pub(crate) async fn join_or_bootstrap(
         &self,
         metadata: &Metadata,
