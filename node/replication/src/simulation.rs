@@ -337,15 +337,16 @@ fn a_seed_reproduces_its_run() {
 
 #[test]
 fn known_faults_are_found() {
-    for (flaw, expected) in [
-        (Flaw::DigestsReturn, &["no return"][..]),
-        (Flaw::OnlyTagsCount, &["every digest"]),
-        (Flaw::RefusalsAreForgotten, &["no return"]),
-        (Flaw::EventsDecide, &["every deletion"]),
-        (Flaw::AbsenceCounts, &["rule 4"]),
+    // The search starts at a seed that has revealed the flaw, and continues if that one no longer does.
+    for (flaw, first, expected) in [
+        (Flaw::DigestsReturn, 8, &["no return"][..]),
+        (Flaw::OnlyTagsCount, 16, &["every digest"]),
+        (Flaw::RefusalsAreForgotten, 8, &["no return"]),
+        (Flaw::EventsDecide, 90, &["every deletion"]),
+        (Flaw::AbsenceCounts, 149, &["rule 4"]),
     ] {
         let mut missing = BTreeSet::from_iter(expected);
-        for seed in 0..1_000 {
+        for seed in first..first + 1_000 {
             for (rule, _) in Simulation::new(seed, Some(flaw)).run().violations {
                 missing.remove(&rule);
             }
