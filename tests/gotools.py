@@ -33,6 +33,8 @@ class GoTool:
     package: str
     # The oldest Go that builds it.
     go: tuple
+    # Comma-separated build tags.
+    tags: str = ""
 
     @property
     def name(self):
@@ -74,8 +76,10 @@ def build(tool, folder, say):
         environment = dict(
             os.environ, GOFLAGS="-mod=mod", GOTOOLCHAIN="local", CGO_ENABLED="0", GOWORK="off"
         )
+        # The compiler trades memory for fewer garbage collections.
+        environment.setdefault("GOGC", "400")
         built = subprocess.run(
-            [go, "build", "-trimpath", *without_dwarf, "-o", f"{scratch}/{tool.name}", package],
+            [go, "build", "-trimpath", f"-tags={tool.tags}", *without_dwarf, "-o", f"{scratch}/{tool.name}", package],
             env=environment,
             cwd=scratch,
             stdin=subprocess.DEVNULL,

@@ -9,7 +9,8 @@ import condatools
 from gotools import GoTool, Problem, cache, installed
 
 VERSITYGW = GoTool("github.com/versity/versitygw", "v1.12.0", "cmd/versitygw", (1, 26))
-FAKE_GCS = GoTool("github.com/fsouza/fake-gcs-server", "v1.56.1", "", (1, 26))
+# The tags omit the service mesh client and the traces of gRPC, which are a third of the source to compile.
+FAKE_GCS = GoTool("github.com/fsouza/fake-gcs-server", "v1.56.1", "", (1, 26), "disable_grpc_modules,grpcnotrace")
 AZURITE_VERSION = "3.38.0"
 PREBUILT = {"garage": "garage=2.2.0", "minio": "minio-server=2025.01.20", "weed": "seaweedfs=4.18"}
 
