@@ -12,9 +12,8 @@ from urllib.parse import urlencode
 
 import credentials
 from domain import ADDRESS, BASE, HOST, PASSWORD, REALM, UNUSED_ADDRESS, Domain, dn
-from kit.nodes import Node
+from kit.nodes import LOGGED_WITHIN, Node
 from kit.waiting import until
-from registry import LOGGED_WITHIN
 
 OTHER_PASSWORD = "Other-pw-2"
 PROBLEMS_FOUND = 8
@@ -83,13 +82,13 @@ class SignIn(unittest.TestCase):
 
     def identity(self, name, password=PASSWORD):
         status, _, body = self.node.ask("GET", "/v2/token", (), {"Authorization": credentials.basic(name, password)})
-        self.assertEqual(status, 200, f"{name}: {self.node.errors.read_text()}")
+        self.assertEqual(status, 200, f"{name}: {self.node.output()}")
         claims = json.loads(body)["token"].split(".")[1]
         return json.loads(base64.urlsafe_b64decode(claims + "=="))["sub"]
 
     def wait_for_log(self, *words):
         def is_logged():
-            return any(all(word in line for word in words) for line in self.node.errors.read_text().splitlines())
+            return any(all(word in line for word in words) for line in self.node.output().splitlines())
 
         until(f"the log has {words}", is_logged, LOGGED_WITHIN)
 

@@ -45,7 +45,7 @@ class Case(unittest.TestCase):
         credentials.tls_settings(self.directory)
         tls = {"certificate": str(credentials.certificate(self.directory)), "key": str(self.directory / "tls.key")}
         self.node.cluster["admin"].update(listen=self.remote_admin, tls=tls)
-        self.node.cluster["datadir"] = str(self.directory / "metadata")
+        self.node.use_datadir()
         self.node.headers["Authorization"] = credentials.BASIC
         self.node.start(self.addCleanup)
 

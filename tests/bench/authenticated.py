@@ -8,29 +8,29 @@ import urllib.request
 from pathlib import Path
 
 import credentials
-from admin import Admin
 from parts import ROUNDS, wrk
 from report import Report
 from scale import SCALE
-from servers import Server, running
+from servers import Roadstead, running
 from wire import Connection, Image
 
 
-class GuardedServer(Server):
-    """A registry that responds to `/v2/` with a challenge."""
+def guarded_server(directory: Path, settings: str) -> Roadstead:
+    """Returns a registry for a `with` block that responds to `/v2/` with a challenge."""
+    server = Roadstead(directory, settings)
+    server.ready_path = "/readyz"
+    return server
 
-    ready_path = "/readyz"
 
-
-def token(server: Server, authorization: str) -> str:
+def token(server: Roadstead, authorization: str) -> str:
     url = f"http://127.0.0.1:{server.port}/v2/token?scope=repository:bench/app:pull"
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     with opener.open(urllib.request.Request(url, headers={"Authorization": authorization}), timeout=30) as response:
         return f"Bearer {json.load(response)['token']}"
 
 
-def robot(admin: Admin) -> str:
-    account = json.loads(admin.run("robot", "create", "bench", "--grant=bench/*:pull", "--output=json"))
+def robot(server: Roadstead) -> str:
+    account = server.json("robot", "create", "bench", "--grant=bench/*:pull")
     return credentials.basic(account["username"], account["secret"])
 
 
@@ -42,15 +42,12 @@ def manifest_auth(report: Report, folder: Path) -> None:
         for name in ("open", "guarded"):
             with running("roadstead", root / name) as server, Connection(server.port) as connection:
                 connection.push_image("bench/app", "v1", Image("manifest"))
-        admin = Admin()
-        settings = credentials.auth_settings(root, "access") + admin.settings
-        guarded = GuardedServer("roadstead", root / "guarded", settings=settings)
-        stack.callback(guarded.stop)
+        guarded = stack.enter_context(guarded_server(root / "guarded", credentials.auth_settings(root, "access")))
         cases = {
             "no authentication": (stack.enter_context(running("roadstead", root / "open")), None),
             "password": (guarded, credentials.BASIC),
             "user token": (guarded, token(guarded, credentials.BASIC)),
-            "robot token": (guarded, token(guarded, robot(admin))),
+            "robot token": (guarded, token(guarded, robot(guarded))),
         }
         rates: dict[str, list[float]] = {name: [] for name in cases}
         for _ in range(max(int(ROUNDS * SCALE), 1)):

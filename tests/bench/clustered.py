@@ -170,14 +170,14 @@ def idle(report, folder):
             connection.push_image("bench/app", "v1", Image("idle"))
         time.sleep(SETTLED_AFTER)
         leader = nodes.leader()
-        before = {number: node.cpu() for number, node in nodes.nodes.items()}
+        before = {number: node.cpu() for number, node in enumerate(nodes.nodes)}
         began = time.monotonic()
         time.sleep(IDLE_SECONDS)
         took = time.monotonic() - began
-        used = {number: (node.cpu() - before[number]) * 100 / took for number, node in nodes.nodes.items()}
+        used = {number: (node.cpu() - before[number]) * 100 / took for number, node in enumerate(nodes.nodes)}
         if nodes.leader() != leader:
             say("another node leads than before: what an election takes is in the figures")
-    named = {"leader" if number == leader else f"node {number}": share for number, share in used.items()}
+    named = {"leader" if nodes.nodes[number] is leader else f"node {number}": share for number, share in used.items()}
     report.row(f"CPU time of a node of an idle cluster in {IDLE_SECONDS} s, % of a core", named, "{:.2f}")
     report.at_most("CPU time of the busiest node of an idle cluster, % of a core", max(used.values()), 1)
 

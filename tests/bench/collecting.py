@@ -13,31 +13,21 @@ import subprocess
 import time
 
 from gotools import Problem
-from kit.ports import free_ports
-from kit.probes import fetched
-from servers import ran, roadstead, running
+from kit.client import fetched
+from servers import prepared
 from wire import Batches, request
 
 GRACE = 5
 HELD_BACK = 1
 # With this rate, the duty cycle is lifted too.
 UNTHROTTLED = 100_000
-DEBUG_PORTS = range(7400, 7450)
 SEEDERS = 2
 CONNECTIONS = 64
 BATCH = 4
 REPOSITORIES = 100
 SIZE = 1024
 
-SETTINGS = """  debug:
-    addr: 127.0.0.1:{debug}
-    prometheus:
-      enabled: true
-cluster:
-  datadir: {metadata}
-  admin:
-    addr: 127.0.0.1:{admin}
-gc:
+SETTINGS = """gc:
   grace: {grace}s
   readingdelay: 0s
   trash: 0s
@@ -51,11 +41,9 @@ COLLECTED = re.compile(r'^roadstead_gc_collected_total\{kind="(links|objects)"\}
 class Collecting:
     """A running registry whose collector can be asked how far it is."""
 
-    def __init__(self, server, debug, admin):
+    def __init__(self, server):
         self.server = server
         self.port = server.port
-        self.debug = debug
-        self.admin = admin
         self.awaited = None
 
     def pause(self):
@@ -74,15 +62,14 @@ class Collecting:
     def run(self):
         """Starts `roadstead gc run`."""
         self.resume()
-        command = [roadstead(), "gc", "run", "--address", f"127.0.0.1:{self.admin}"]
-        self.awaited = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        self.awaited = self.server.spawn("gc", "run", stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
     def command(self, name):
-        ran([roadstead(), "gc", name, "--address", f"127.0.0.1:{self.admin}"])
+        self.server.run("gc", name)
 
     def collected(self):
         """Links and objects that were taken away since it has started."""
-        found = {kind: int(count) for kind, count in COLLECTED.findall(fetched(self.debug, "/metrics"))}
+        found = {kind: int(count) for kind, count in COLLECTED.findall(fetched(self.server.debug, "/metrics"))}
         if "links" not in found or "objects" not in found:
             raise Problem("the metrics do not say what was collected")
         return found["links"], found["objects"]
@@ -90,11 +77,12 @@ class Collecting:
 
 @contextlib.contextmanager
 def collecting(folder, rate, driver=None):
-    debug, admin = free_ports(2, DEBUG_PORTS)
     throttle = {"rate": rate, "duty_cycle": 100 if rate == UNTHROTTLED else 50}
-    settings = SETTINGS.format(debug=debug, admin=admin, grace=GRACE, metadata=folder / "metadata", **throttle)
-    with running("roadstead", folder, settings=settings, driver=driver) as server:
-        yield Collecting(server, debug, admin)
+    server = prepared("roadstead", folder, SETTINGS.format(grace=GRACE, **throttle), driver)
+    server.export_metrics()
+    server.use_datadir()
+    with server:
+        yield Collecting(server)
 
 
 def batches(stamp, share, count):

@@ -5,7 +5,6 @@ import gzip
 import json
 import os
 import statistics
-import subprocess
 import tempfile
 import threading
 import time
@@ -17,9 +16,9 @@ import credentials
 import storeconfig
 from gotools import Problem
 from kit.ports import is_listening
-from nodes import COUNT, Cluster
+from nodes import COUNT, Nodes
 from scale import SCALE
-from servers import Measured, command_of, free_port, program, ran, roadstead, say
+from servers import Measured, prepared, program, ran, roadstead, say
 from wire import LAYER, MANIFEST, Connection, Image, digest_of, manifest, request
 
 PULLERS = max(int(100 * SCALE), 2)
@@ -35,48 +34,31 @@ FAILURES = ("failed pulls and pushes", "{}")
 HAPROXY = Path(__file__).resolve().parents[2] / "deploy/compose/haproxy.cfg"
 
 
-class Registries(Cluster):
-    """Three nodes of Roadstead or Distribution that share a prefix of the bucket."""
-
-    ports_each = 2
-
-    def __init__(self, name, directory):
-        super().__init__(directory)
-        self.name = name
-        (directory / "htpasswd").write_text(f"{credentials.USER}:{HASH}\n")
-        subprocess.run([roadstead(), "cluster", "certs", "127.0.0.1"], cwd=directory, check=True, capture_output=True)
-
-    def spawn(self, number):
-        own, port, certs = self.folder / str(number), self.ports[number][0], self.folder / "certs"
-        driver = "\n".join([*storeconfig.lines(root=f"deployed/{self.name}"), "  redirect: {disable: true}"])
-        command = command_of(self.name, own, port, "", driver)
-        sections = {"auth": {"htpasswd": {"realm": "bench", "path": str(self.folder / "htpasswd")}}}
-        if self.name == "roadstead":
-            members = [f"127.0.0.1:{ports[1]}" for ports in self.ports]
-            tls = {"ca": f"{certs}/ca.pem", "certificate": f"{certs}/127.0.0.1.pem", "key": f"{certs}/127.0.0.1.key"}
-            sections["cluster"] = {
-                "datadir": str(own / "metadata"),
-                "listen": members[number],
-                "members": members,
-                "admin": {"addr": "127.0.0.1:0"},
-                "tls": tls,
-            }
-        config = (own / "config").read_text().replace("\nhttp:\n", "\nhttp:\n  secret: shared\n")
-        (own / "config").write_text(config + "".join(f"{key}: {json.dumps(it)}\n" for key, it in sections.items()))
-        return Measured(self.name, own, port, command, "/readyz" if self.name == "roadstead" else "/")
-
-    def leads(self, _number):
-        return False
+def registries(name, directory):
+    """Returns three nodes of Roadstead or Distribution that share a prefix of the bucket."""
+    (directory / "htpasswd").write_text(f"{credentials.USER}:{HASH}\n")
+    driver = "\n".join([*storeconfig.lines(root=f"deployed/{name}"), "  redirect: {disable: true}"])
+    auth = {"htpasswd": {"realm": "bench", "path": str(directory / "htpasswd")}}
+    settings = f"  secret: shared\nauth: {json.dumps(auth)}\n"
+    nodes = Nodes(directory, [prepared(name, directory / str(number), settings, driver) for number in range(COUNT)])
+    for node in nodes.nodes:
+        node.ready_path = "/readyz" if name == "roadstead" else "/"
+    if name == "roadstead":
+        certs = directory / "certs"
+        ran([roadstead(), "cluster", "certs", "--folder", certs, "127.0.0.1"])
+        nodes.join(tls={"ca": f"{certs}/ca.pem", "certificate": f"{certs}/127.0.0.1.pem", "key": f"{certs}/127.0.0.1.key"})
+    return nodes
 
 
 class Proxy(Measured):
     """HAProxy with the Compose configuration, logging the status and duration of every request."""
 
     def __init__(self, nodes):
-        directory, port = nodes.folder, free_port()
+        directory = nodes.folder
+        super().__init__("haproxy", directory, [program("haproxy"), "-db", "-f", "haproxy.cfg"])
         credentials.tls_settings(directory)
         (directory / "tls.key").rename(directory / "tls.crt.key")
-        bind = f"127.0.0.1:{port} ssl crt {credentials.certificate(directory)}"
+        bind = f"{self.address} ssl crt {credentials.certificate(directory)}"
         log = 'log stdout format raw local0\n    log-format "request %ST %Ta"'
         config = HAPROXY.read_text().replace('bind "${BIND[*]}"', f"{log}\n    bind {bind}")
         for number, node in enumerate(nodes.clients_at(), 1):
@@ -88,8 +70,6 @@ class Proxy(Measured):
         if nodes.name != "roadstead":
             config = config.replace("/readyz", "/").replace("/livez", "/")
         (directory / "haproxy.cfg").write_text(config)
-        super().__init__("haproxy", directory, port, [program("haproxy"), "-db", "-f", "haproxy.cfg"])
-        self.become_ready()
 
     def is_ready(self):
         return is_listening(self.port)
@@ -121,7 +101,7 @@ class Crane:
     """crane, logged in to the proxy."""
 
     def __init__(self, proxy):
-        self.directory, self.host = proxy.folder, f"127.0.0.1:{proxy.port}"
+        self.directory, self.host = proxy.home, proxy.address
         login = {"auths": {self.host: {"auth": credentials.BASIC.split()[1]}}}
         (self.directory / "config.json").write_text(json.dumps(login))
         (self.directory / "no-roots").mkdir()
@@ -210,7 +190,7 @@ def measure(nodes, proxy, crane):
         ("5xx responses after HAProxy's retries", "{}"): sum(status >= 500 for status, _ in requests),
         FAILURES: len(failures),
         ("CPU milliseconds per request, all nodes", "{:.2f}"): cpu * 1e3 / len(requests),
-        ("peak memory, all nodes, MB", "{:.0f}"): sum(node.memory("VmHWM") for node in nodes.nodes.values()),
+        ("peak memory, all nodes, MB", "{:.0f}"): sum(node.memory("VmHWM") for node in nodes.nodes),
     }
 
 
@@ -220,11 +200,10 @@ def deployed(report, directory):
         own = directory / "deployed" / name
         own.mkdir(parents=True)
         with contextlib.ExitStack() as stack:
-            nodes = Registries(name, own)
+            nodes = registries(name, own)
             stack.callback(nodes.cut_off)
-            nodes.start(*range(COUNT))
-            proxy = Proxy(nodes)
-            stack.callback(proxy.stop)
+            nodes.start()
+            proxy = Proxy(nodes).start(stack.callback)
             crane = Crane(proxy)
             for number in range(PULLED):
                 crane.push(f"pulled/{number}")

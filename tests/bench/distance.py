@@ -4,13 +4,11 @@ The docstring of each part describes its method on the benchmark page.
 """
 
 import contextlib
-import http.client
 import json
 import os
 import re
 import shutil
 import socket
-import ssl
 import tempfile
 import time
 from collections.abc import Callable, Iterator
@@ -20,16 +18,14 @@ from pathlib import Path
 import condatools
 import signed
 import storeconfig
-from admin import Admin
 from deployed import write_layout
-from kit.ports import free_ports
-from kit.probes import UNAVAILABLE
+from kit.ports import free_port
 from layers import MIB
 from link import ROUND_TRIP, Link, distant
 from parts import Rounds
 from report import Report
 from rollout import BOTH, OURS, PEER, ROUNDS, scaled
-from servers import Measured, command_of, free_port, program, ran, roadstead
+from servers import Measured, Roadstead, prepared, program, ran, roadstead
 from stored import Bucket, told
 
 # Linux's default send buffer of 4 MiB limits a TCP connection to this rate across 40 ms.
@@ -68,29 +64,13 @@ def link_alone(size: int, round_trip: float, rate: int) -> float:
             return timed(send, link.port)
 
 
-class Secured(Measured):
-    """A server that is ready, with TLS."""
-
-    def __init__(self, name: str, directory: Path, port: int, command: list[str], ca: Path) -> None:
-        self.tls = ssl.create_default_context(cafile=ca)
-        super().__init__(name, directory, port, command)
-        self.become_ready()
-
-    def is_ready(self) -> bool:
-        connection = http.client.HTTPSConnection("127.0.0.1", self.port, timeout=5, context=self.tls)
-        with contextlib.suppress(*UNAVAILABLE), contextlib.closing(connection):
-            connection.request("GET", self.ready_path)
-            return connection.getresponse().status == 200
-        return False
-
-
 class Sites:
     """An image of one layer, and servers that have the certificates of a setup from `roadstead init`."""
 
     def __init__(self, directory: Path, mib: int) -> None:
         self.directory = Path(tempfile.mkdtemp(dir=directory))
         self.setup, self.layout, self.size = self.directory / "setup", self.directory / "layout", scaled(mib) * MIB
-        self.node_port, self.proxy_port, admin_port = free_ports(3)
+        self.node_port, self.proxy_port, admin_port = (free_port() for _ in range(3))
         nodes = ("--node=127.0.0.11,127.0.0.12,127.0.0.13", f"--shared-directory={self.directory}")
         ports = (f"--port={self.node_port}", f"--proxy-port={self.proxy_port}", f"--admin-port={admin_port}")
         ran([roadstead(), "init", self.setup, "--host=127.0.0.1", "--proxy=127.0.0.1", *nodes, *ports])
@@ -106,36 +86,30 @@ class Sites:
         shutil.rmtree(self.directory)
 
     @contextlib.contextmanager
-    def registry(self, name: str, driver: str | None = None, **sections: object) -> Iterator[Secured]:
+    def registry(self, name: str, driver: str | None = None, **sections: object) -> Iterator[Measured]:
         """Runs an empty registry. `sections` are added to its configuration."""
-        directory, port, admin = Path(tempfile.mkdtemp(dir=self.directory)), free_port(), Admin()
-        files = self.setup / "nodes/127.0.0.11"
+        directory, files = Path(tempfile.mkdtemp(dir=self.directory)), self.setup / "nodes/127.0.0.11"
         settings = f"  tls: {{certificate: {files}/https.pem, key: {files}/https.key}}\n"
-        if name == OURS:
-            settings += f"{admin.settings}  datadir: {directory}/metadata\n"
         settings += "".join(f"{key}: {json.dumps(value)}\n" for key, value in sections.items())
-        server = Secured(name, directory, port, self.trusting + command_of(name, directory, port, settings, driver), self.ca)
-        server.admin = admin
-        try:
+        server = prepared(name, directory, settings, driver)
+        server.ca, server.variables = self.ca, {"SSL_CERT_FILE": str(self.ca)}
+        if name == OURS:
+            server.use_datadir()
+        with server:
             yield server
-        finally:
-            server.stop()
-            shutil.rmtree(directory)
+        shutil.rmtree(directory)
 
-    @contextlib.contextmanager
-    def haproxy(self, registry: Secured) -> Iterator[Secured]:
-        """Runs the setup's HAProxy, with one registry in the place of all three nodes."""
+    def haproxy(self, registry: Measured) -> Measured:
+        """Returns the setup's HAProxy for a `with` block, with one registry in the place of all three nodes."""
         directory = self.setup / "haproxy"
         config = re.sub(rf"127\.0\.0\.1\d(?=:{self.node_port})", "127.0.0.1", (directory / "haproxy.cfg").read_text())
         config = config.replace(str(self.node_port), str(registry.port))
         # Only root can change its account.
         (directory / "bench.cfg").write_text(re.sub(r"(?m)^ +(user|group) haproxy\n", "", config))
         command = [program("haproxy", "HAPROXY"), "-db", "-f", str(directory / "bench.cfg")]
-        proxy = Secured("haproxy", directory, self.proxy_port, command, self.ca)
-        try:
-            yield proxy
-        finally:
-            proxy.stop()
+        proxy = Measured("haproxy", directory, command, f"127.0.0.1:{self.proxy_port}")
+        proxy.ca = self.ca
+        return proxy
 
     def push(self, port: int) -> float:
         return timed(ran, [*self.crane, "push", self.layout, f"127.0.0.1:{port}/{IMAGE}"])
@@ -155,13 +129,13 @@ class Sites:
         with self.registry(OURS, replication={"rules": [rule]}) as local:
             if direction == "push":
                 self.push(local.port)
-            seconds = timed(local.admin.run, "replication", "run", "bench")
+            seconds = timed(local.run, "replication", "run", "bench")
             ran([*self.crane, "digest", f"127.0.0.1:{(remote if direction == 'push' else local).port}/{IMAGE}"])
         return seconds
 
-    def bundle(self, remote: Secured, *arguments: object) -> float:
+    def bundle(self, remote: Roadstead, *arguments: object) -> float:
         """Times a command against a node whose admin port is as distant as its registry."""
-        with distant(remote.port, RATE) as link, distant(int(remote.admin.address.rpartition(":")[2])) as admin:
+        with distant(remote.port, RATE) as link, distant(int(remote.admin.rpartition(":")[2])) as admin:
             addresses = (f"--registry=https://127.0.0.1:{link.port}", f"--address=127.0.0.1:{admin.port}")
             return timed(ran, [*self.trusting, roadstead(), "bundle", *arguments, *addresses])
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from gotools import Problem
 from report import Report
 from scale import SCALE
-from servers import Measured, apart, command_of, free_port, program, ran, running
+from servers import Measured, apart, prepared, program, ran, running
 from wire import Connection, digest_of
 
 MIB = 1 << 20
@@ -19,39 +19,34 @@ GETS = max(int(10 * SCALE), 1)
 ROUNDS = 5
 
 
-class TlsServer(Measured):
-    """Roadstead or nginx with a self-signed certificate."""
-
-    def __init__(self, name: str, directory: Path) -> None:
-        port = free_port()
-        self.certificate, key = directory / "tls.crt", directory / "tls.key"
-        settings = f"  tls:\n    certificate: {self.certificate}\n    key: {key}\n"
-        # Otherwise curl, which offers both protocols, would never get HTTP/2.
-        settings += "  trustedproxies: [127.0.0.1]\n"
-        command = command_of(name, directory, port, settings)
-        request = "req -x509 -newkey rsa:2048 -nodes -subj /CN=bench -addext subjectAltName=IP:127.0.0.1"
-        ran([program("openssl"), *request.split(), "-keyout", key, "-out", self.certificate])
-        if name == "nginx":
-            config = directory / "config"
-            tls = f"ssl_protocols TLSv1.3; ssl_certificate {self.certificate}; ssl_certificate_key {key};"
-            config.write_text(config.read_text().replace(f":{port};", f":{port} ssl http2; {tls}"))
-        super().__init__(name, directory, port, command)
-        self.become_ready()
-
-    def get(self, path: str, count: int, *options: str) -> list[str]:
-        """Returns the HTTP version and body size of each response."""
-        command = [program("curl"), "-fsS", "--noproxy", "*", "--cacert", self.certificate, *options]
-        command += ["--tls13-ciphers", "TLS_AES_128_GCM_SHA256", "-w", "%{http_version} %{size_download}\n"]
-        return ran(command + ["-o", os.devnull, f"https://127.0.0.1:{self.port}{path}"] * count).splitlines()
-
-    def is_ready(self) -> bool:
-        return bool(self.get(self.ready_path, 1, "--retry", "5", "--retry-connrefused"))
+def tls_server(name: str, directory: Path) -> Measured:
+    """Starts Roadstead or nginx with a self-signed certificate."""
+    certificate, key = directory / "tls.crt", directory / "tls.key"
+    settings = f"  tls:\n    certificate: {certificate}\n    key: {key}\n"
+    # Otherwise curl, which offers both protocols, would never get HTTP/2.
+    settings += "  trustedproxies: [127.0.0.1]\n"
+    server = prepared(name, directory, settings)
+    request = "req -x509 -newkey rsa:2048 -nodes -subj /CN=bench -addext subjectAltName=IP:127.0.0.1"
+    ran([program("openssl"), *request.split(), "-keyout", key, "-out", certificate])
+    if name == "nginx":
+        config = directory / "config"
+        tls = f"ssl_protocols TLSv1.3; ssl_certificate {certificate}; ssl_certificate_key {key};"
+        config.write_text(config.read_text().replace(f":{server.port};", f":{server.port} ssl http2; {tls}"))
+    server.ca = certificate
+    return server.start()
 
 
-def measure(server: TlsServer, path: str, version: str) -> tuple[float, float]:
+def get(server: Measured, path: str, version: str) -> list[str]:
+    """Returns the HTTP version and body size of each response."""
+    command = [program("curl"), "-fsS", "--noproxy", "*", "--cacert", server.ca, f"--http{version}"]
+    command += ["--tls13-ciphers", "TLS_AES_128_GCM_SHA256", "-w", "%{http_version} %{size_download}\n"]
+    return ran(command + ["-o", os.devnull, server.url + path] * GETS).splitlines()
+
+
+def measure(server: Measured, path: str, version: str) -> tuple[float, float]:
     """Returns CPU seconds per GiB and GiB per second."""
     began, before = time.monotonic(), server.cpu()
-    responses = server.get(path, GETS, f"--http{version}")
+    responses = get(server, path, version)
     if responses != [f"{version} {BLOB_MIB * MIB}"] * GETS:
         raise Problem(f"unexpected responses from {server.name}: {responses}")
     gib = GETS * BLOB_MIB / 1024
@@ -70,7 +65,7 @@ def blob_get_tls(report: Report, folder: Path) -> None:
             connection.push_blob("bench/app", content, digest)
         servers = {}
         for name in paths:
-            servers[name] = TlsServer(name, root / name)
+            servers[name] = tls_server(name, root / name)
             stack.callback(servers[name].stop)
         (root / "nginx" / "data" / "blob").write_bytes(content)
         stack.enter_context(apart(*servers.values()))

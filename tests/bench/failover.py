@@ -30,7 +30,7 @@ SETTLED_AFTER = 2
 
 
 class LocalReads(Roadsteads):
-    settings = "  reads:\n    local_after: 50ms\n"
+    settings = {**Roadsteads.settings, "reads": {"local_after": "50ms"}}
 
 
 @dataclass
@@ -117,14 +117,16 @@ class Lost:
 def lose_leader(nodes, number, image, pulls):
     """Kills the leader, and has clients of the others write and pull."""
     leader = nodes.leader()
-    others = [port for port in nodes.clients_at() if port != nodes.ports[leader][0]]
+    others = [port for port in nodes.clients_at() if port != leader.port]
     stop = threading.Event()
     pullers = [Puller(port, pull, stop) for port in others for pull in pulls]
     with ThreadPoolExecutor(len(pullers) + len(others)) as pool:
         try:
             going = [pool.submit(puller.run) for puller in pullers]
             time.sleep(AROUND)
-            killed = nodes.kill(leader)
+            killed = time.monotonic()
+            # A wait with a deadline polls, which would add to the measured time.
+            leader.end(seconds=None)
             writes = [pool.submit(written, port, f"v{number}-{port}", image.manifest) for port in others]
             after = [write.result() - killed for write in writes]
             time.sleep(AROUND)
@@ -132,7 +134,7 @@ def lose_leader(nodes, number, image, pulls):
             stop.set()
         for puller in going:
             puller.result()
-    nodes.start(leader)
+    leader.start()
     nodes.leader()
     for port in others:
         caught_up(nodes, f"v{number}-{port}", image)

@@ -13,7 +13,7 @@ import statistics
 import time
 
 from gotools import Problem
-from servers import Server, apart, running, say
+from servers import apart, prepared, running, say
 from wire import MANIFEST, Batches, Connection, Image, digest_of, manifest, request
 
 REPOSITORIES = 100_000
@@ -141,7 +141,7 @@ def restarted(folder, how, fresh):
 
     What was pushed last is what a start has to go through again.
     """
-    first = Server("roadstead", folder)
+    first = prepared("roadstead", folder).start()
     seed(first, range(0), fresh)
     first.stop(how)
     with running("roadstead", folder) as server:

@@ -2,17 +2,12 @@
 
 import contextlib
 import json
-import re
-import shutil
 import signal
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import credentials
-from kit.probes import LEADS, fetched
-from nodes import Cluster
-from servers import Measured, ran, roadstead
+from nodes import Roadsteads, started
 from wire import Answer, Connection, request
 
 Settings = dict[str, Any]
@@ -43,74 +38,33 @@ class Client(Connection):
         return self.ask(request("GET", path), expect=expect)
 
 
-class Managed(Cluster):
-    """One node or three. `settings` are the sections of the configuration that they share."""
+class Managed(Roadsteads):
+    """One node or three. `sections` are the parts of the configuration that they share."""
 
-    name = "roadstead"
-    ports_each = 4
+    settings = {}
 
-    def __init__(self, directory: Path, size: int, settings: Settings) -> None:
-        super().__init__(directory)
-        self.ports = self.ports[:size]
-        self.settings = settings
-
-    def configure(self, number: int) -> Path:
-        own = self.folder / str(number)
-        http, debug, peer, admin = (f"127.0.0.1:{port}" for port in self.ports[number])
-        cluster = {"datadir": str(own / "metadata"), "admin": {"addr": admin}}
-        if len(self.ports) > 1:
-            cluster.update(listen=peer, members=[f"127.0.0.1:{ports[2]}" for ports in self.ports])
-        config = {
-            "version": "0.1",
-            "storage": {"filesystem": {"rootdirectory": str(self.folder / "blobs")}},
-            "http": {"addr": http, "debug": {"addr": debug, "prometheus": {"enabled": True}}},
-            "cluster": cluster,
-            **self.settings,
-        }
-        (own / "config").write_text(json.dumps(config, indent=2))
-        return own / "config"
-
-    def spawn(self, number: int) -> Measured:
-        config = self.configure(number)
-        return Measured(self.name, config.parent, self.ports[number][0], [roadstead(), "serve", str(config)], "/readyz")
+    def __init__(self, directory: Path, size: int, sections: Settings) -> None:
+        super().__init__(directory, size)
+        self.sections = sections
+        for node in self.nodes:
+            del node.sections["storage"]["delete"]
+            node.sections.update(sections)
 
     def reload(self) -> None:
-        """Makes every node read the current `settings`."""
-        for number, node in self.nodes.items():
-            self.configure(number)
+        """Makes every node read the current `sections`."""
+        for node in self.nodes:
+            node.configure({**node.sections, **self.sections})
             node.send_signal(signal.SIGHUP)
-
-    def metrics(self, number: int) -> str:
-        return fetched(self.ports[number][1], "/metrics")
 
     def metric(self, series: str) -> float:
         """The leader's value of a series, which is 0 until it is exported."""
-        found = re.search(rf"^{re.escape(series)} (\S+)", self.metrics(self.leader()), re.MULTILINE)
-        return float(found[1]) if found else 0
-
-    def leads(self, number: int) -> bool:
-        return LEADS in self.metrics(number)
-
-    def command(self, *arguments: str) -> str:
-        return ran([roadstead(), *arguments, "--address", f"127.0.0.1:{self.ports[self.leader()][3]}"])
-
-    def json(self, *arguments: str) -> Any:
-        return json.loads(self.command(*arguments, "--output=json"))
+        return self.leader().metrics().get(series, 0)
 
     def apply(self, *documents: Settings) -> None:
         path = self.folder / "resources.json"
         path.write_text(json.dumps(documents))
-        self.command("apply", "-f", str(path))
+        self.leader().run("apply", "-f", path)
 
 
-@contextlib.contextmanager
-def managed(directory: Path, size: int, settings: Settings) -> Iterator[Managed]:
-    """Runs new nodes in a directory that is removed afterwards."""
-    nodes = Managed(directory, size, settings)
-    try:
-        nodes.start(*range(size))
-        nodes.leader()
-        yield nodes
-    finally:
-        nodes.cut_off()
-        shutil.rmtree(directory, ignore_errors=True)
+def managed(directory: Path, size: int, sections: Settings) -> contextlib.AbstractContextManager[Managed]:
+    return started(Managed(directory, size, sections))

@@ -1,140 +1,104 @@
-"""Three servers that are one: a cluster of Roadstead over one folder of blobs, and one of etcd.
+"""Measured clusters of Roadstead, over one directory of blobs, and of etcd. Both use their program's defaults."""
 
-Each node is a process of its own with a folder of its own, on loopback, with the defaults of its program.
-"""
-
-import abc
 import contextlib
 import json
 import shutil
-import time
+import signal
 
-from kit.configuration import filesystem, member_settings
-from kit.ports import free_ports
-from kit.probes import LEADS, fetched, leader
-from servers import PORTS, Measured, command_of, program
+from kit.client import fetched
+from kit.clusters import Cluster
+from kit.ports import free_address
+from servers import Measured, prepared, program
 
 COUNT = 3
 
 
-class Cluster(abc.ABC):
-    """Nodes that are started together; those that run are in `nodes`, by their numbers."""
+class Nodes(Cluster):
+    """Measured servers that keep their files in `folder`."""
 
-    name = ""
-    # What a node listens on.
-    ports_each = 0
-
-    def __init__(self, folder):
+    def __init__(self, folder, nodes):
+        super().__init__(nodes[0].name, nodes)
         self.folder = folder
-        chosen = free_ports(COUNT * self.ports_each, PORTS)
-        self.ports = [chosen[number :: COUNT] for number in range(COUNT)]
-        self.nodes = {}
-
-    @abc.abstractmethod
-    def spawn(self, number):
-        """Starts the process of a node."""
-
-    @abc.abstractmethod
-    def leads(self, number):
-        """Whether a node says that it leads."""
-
-    def start(self, *numbers):
-        for number in numbers:
-            (self.folder / str(number)).mkdir(parents=True, exist_ok=True)
-            self.nodes[number] = self.spawn(number)
-        for number in numbers:
-            self.nodes[number].become_ready()
-
-    def kill(self, number):
-        """Ends a node's process by SIGKILL; returns when that was."""
-        at = time.monotonic()
-        # A wait with a deadline polls, which would add to the measured time.
-        self.nodes[number].end(seconds=None)
-        del self.nodes[number]
-        return at
-
-    def stop(self):
-        for number, node in list(self.nodes.items()):
-            node.stop()
-            del self.nodes[number]
 
     def cut_off(self):
-        """Ends the processes that are left, and waits for nothing that they might want to do before."""
-        for node in self.nodes.values():
-            node.end()
-        self.nodes.clear()
+        self.stop(signal.SIGKILL)
 
     def cpu(self):
-        return sum(node.cpu() for node in self.nodes.values())
-
-    def leader(self):
-        """Which node leads, once one does."""
-        return leader(self.nodes, self.leads)
+        return sum(node.cpu() for node in self.running())
 
     def clients_at(self):
-        """The ports that clients ask."""
-        return [self.ports[number][0] for number in sorted(self.nodes)]
+        """The ports for clients."""
+        return [node.port for node in self.running()]
 
 
-class Roadsteads(Cluster):
+class Roadsteads(Nodes):
     name = "roadstead"
-    ports_each = 3
-    # More lines of the `cluster` section.
-    settings = ""
+    # More keys of the `cluster` section.
+    settings = {"name": "bench"}
 
-    def spawn(self, number):
-        port, debug, peer = self.ports[number]
-        own = self.folder / str(number)
-        peers = [ports[2] for ports in self.ports]
-        settings = member_settings("bench", own / "metadata", debug, peer, peers) + self.settings
-        driver = filesystem(self.folder / "blobs")
-        return Measured(self.name, own, port, command_of(self.name, own, port, settings, driver), "/readyz")
-
-    def leads(self, number):
-        return LEADS in fetched(self.ports[number][1], "/metrics")
+    def __init__(self, folder, size=COUNT):
+        super().__init__(folder, [prepared(self.name, folder / str(number)) for number in range(size)])
+        for node in self.nodes:
+            node.ready_path = "/readyz"
+            node.sections["storage"]["filesystem"]["rootdirectory"] = str(folder / "blobs")
+            node.export_metrics()
+            node.use_datadir()
+        if size > 1:
+            self.join(**self.settings)
 
 
-class Etcds(Cluster):
-    name = "etcd"
-    ports_each = 2
+class Etcd(Measured):
+    ready_path = "/health"
 
-    def spawn(self, number):
-        own = self.folder / str(number)
-        port, peer = self.ports[number]
-        members = ",".join(f"node{other}=http://127.0.0.1:{ports[1]}" for other, ports in enumerate(self.ports))
-        command = [
+    def __init__(self, folder, name, peers):
+        super().__init__("etcd", folder / name)
+        self.command = [
             program("etcd", "ETCD"),
-            f"--name=node{number}",
-            f"--data-dir={own / 'data'}",
-            f"--listen-client-urls=http://127.0.0.1:{port}",
-            f"--advertise-client-urls=http://127.0.0.1:{port}",
-            f"--listen-peer-urls=http://127.0.0.1:{peer}",
-            f"--initial-advertise-peer-urls=http://127.0.0.1:{peer}",
-            f"--initial-cluster={members}",
+            f"--name={name}",
+            f"--data-dir={self.home / 'data'}",
+            f"--listen-client-urls={self.url}",
+            f"--advertise-client-urls={self.url}",
+            f"--listen-peer-urls={peers[name]}",
+            f"--initial-advertise-peer-urls={peers[name]}",
+            f"--initial-cluster={','.join(map('='.join, peers.items()))}",
         ]
-        return Measured(self.name, own, port, command, "/health")
 
-    def status(self, number):
-        return json.loads(fetched(self.ports[number][0], "/v3/maintenance/status", "{}"))
+    def status(self):
+        return json.loads(fetched(self.address, "/v3/maintenance/status", "{}"))
 
-    def leads(self, number):
-        status = self.status(number)
+    def is_leader(self):
+        status = self.status()
         return status["header"]["member_id"] == status.get("leader")
+
+
+class Etcds(Nodes):
+    name = "etcd"
+
+    def __init__(self, folder):
+        peers = {f"node{number}": f"http://{free_address()}" for number in range(COUNT)}
+        super().__init__(folder, [Etcd(folder, name, peers) for name in peers])
 
     def revision(self):
         """How many puts there were, and one more."""
-        return int(self.status(self.leader())["header"]["revision"])
+        return int(self.leader().status()["header"]["revision"])
+
+
+@contextlib.contextmanager
+def started(nodes):
+    """Runs new nodes until the block ends, and then removes their directory."""
+    try:
+        nodes.start()
+        nodes.leader()
+        yield nodes
+    finally:
+        nodes.cut_off()
+        shutil.rmtree(nodes.folder, ignore_errors=True)
 
 
 @contextlib.contextmanager
 def cluster(kind, folder):
-    """A fresh cluster of three, in a folder that is gone afterwards."""
-    made = kind(folder / kind.name)
-    try:
-        made.start(*range(COUNT))
-        made.leader()
-        yield made
-        made.stop()
-    finally:
-        made.cut_off()
-        shutil.rmtree(made.folder, ignore_errors=True)
+    """Runs three new nodes, which must still run when the block ends."""
+    with started(kind(folder / kind.name)) as nodes:
+        yield nodes
+        for node in nodes.running():
+            node.stop()

@@ -84,7 +84,7 @@ def manifest(report, folder):
             path = "/v2/bench/app/manifests/v1"
             if server.name == "nginx":
                 path = "/manifest.json"
-                (server.folder / "data" / "manifest.json").write_bytes(image.manifest)
+                (server.home / "data" / "manifest.json").write_bytes(image.manifest)
             else:
                 with Connection(server.port) as connection:
                     connection.push_image("bench/app", "v1", image)
@@ -123,7 +123,7 @@ def blob_get(report, folder):
                 with Connection(server.port) as connection:
                     if number == 0:
                         if server.name == "nginx":
-                            (server.folder / "data" / "blob").write_bytes(content)
+                            (server.home / "data" / "blob").write_bytes(content)
                         else:
                             connection.push_blob("bench/app", content, digest)
                         connection.ask(request("GET", path), expect=200)
@@ -205,7 +205,7 @@ def blob_push(report, folder):
             rounds.add("cpu", "SHA-256 alone", per_gib)
             rounds.add("wall", "SHA-256 alone", per_gib * PUSH_SIZE / GIB)
             renew_memory(folder, 4 * PUSHES * PUSH_SIZE)
-            writes = [synced_write(servers[0].folder / f"write-{number}-{it}", content) for it in range(PUSHES)]
+            writes = [synced_write(servers[0].home / f"write-{number}-{it}", content) for it in range(PUSHES)]
             rounds.add("wall", "synced write", statistics.mean(writes))
     cpu, wall = rounds.middle("cpu"), rounds.middle("wall")
     report.row("blob push, CPU seconds per GiB", cpu, "{:.2f}")

@@ -17,19 +17,16 @@ from pathlib import Path
 
 import gotools
 from gotools import Problem, cache
-from kit import ports, servers
-from kit.configuration import configuration, filesystem
-from kit.probes import responds
+from kit.configuration import storage_settings
+from kit.nodes import Node
 from kit.processes import execute
+from kit.servers import Server
 
 OLAREG = gotools.GoTool("github.com/olareg/olareg", "v0.3.0", "cmd/olareg", (1, 26))
 DISTRIBUTION3 = gotools.GoTool("github.com/distribution/distribution/v3", "v3.1.5", "cmd/registry", (1, 26))
 # Without build tags, this is the minimal build, which has no extensions.
 ZOT = gotools.GoTool("zotregistry.dev/zot/v2", "v2.1.24", "cmd/zot", (1, 27))
 
-PORTS = range(7300, 7400)
-READY_WITHIN = 60
-STOPPED_WITHIN = 30
 TICKS = os.sysconf("SC_CLK_TCK")
 # Variables of the caller's shell that would change what is measured.
 NOT_INHERITED = ("REGISTRY_", "OTEL_", "AWS_", "ETCD_")
@@ -75,10 +72,6 @@ def olareg():
     if os.environ.get("OLAREG"):
         return program("olareg", "OLAREG")
     return str(gotools.installed(OLAREG, say))
-
-
-def free_port():
-    return ports.free_port(PORTS)
 
 
 # --- What each is told ---------------------------------------------------------------------------
@@ -130,14 +123,9 @@ http {{
 """
 
 
-def command_of(name, folder, port, settings, driver=None):
-    data = folder / "data"
-    data.mkdir(parents=True, exist_ok=True)
-    config = folder / "config"
-    driver = driver or filesystem(data)
-    if name == "roadstead":
-        config.write_text(configuration(port, driver, settings))
-        return [roadstead(), "serve", str(config)]
+def peer_command(name, folder, port, settings, driver):
+    data, config = folder / "data", folder / "config"
+    driver = driver or f"  filesystem:\n    rootdirectory: {data}"
     if name == "distribution3":
         config.write_text(DISTRIBUTION_CONFIG.format(driver=driver, port=port) + settings)
         return [*distribution(), "serve", str(config)]
@@ -156,45 +144,35 @@ def command_of(name, folder, port, settings, driver=None):
 # --- A running server ----------------------------------------------------------------------------
 
 
-class Measured(servers.Server):
-    """A started server, and what the kernel knows of it. Call `become_ready` before measuring."""
+class Measured(Server):
+    """A server, and what the kernel knows of it once it is ready."""
 
     # Answered with 200 as soon as requests are.
     ready_path = "/v2/"
+    max_delay, stop_timeout = 0.002, 30
+    traced = False
 
-    def __init__(self, name, folder, port, command, ready_path=None, traced=False):
-        super().__init__(name, folder / "log")
-        self.folder = folder
-        self.port = port
-        self.ready_path = ready_path or self.ready_path
-        self.trace = folder / "trace"
-        self.traced = traced
-        if traced:
+    @property
+    def inherited(self):
+        return {key: value for key, value in os.environ.items() if not key.startswith(NOT_INHERITED)}
+
+    def launch(self, command, variables=None):
+        if self.traced:
             tracer = [program("strace"), "-f", "--seccomp-bpf", "-qq", "-e", f"trace={SYNCS}"]
-            if traced == SLOW_DISK:
+            if self.traced == SLOW_DISK:
                 tracer += ["-e", "inject=fsync,fdatasync:delay_exit=5ms"]
-            command = [*tracer, "-e", "signal=none", "-o", str(self.trace), *command]
-        kept = {key: value for key, value in os.environ.items() if not key.startswith(NOT_INHERITED)}
+            command = [*tracer, "-e", "signal=none", "-o", self.home / "trace", *command]
         self.began = time.monotonic()
-        # In a session of its own, so that Ctrl-C reaches only us and we end it in order.
-        self.launch(command, env=kept, cwd=folder, start_new_session=True)
+        super().launch(command, variables)
 
-    def become_ready(self):
-        """Waits for it; ends the process when that is in vain."""
-        try:
-            self.wait_until_ready(self.is_ready, READY_WITHIN, max_delay=0.002)
-            self.ready_after = time.monotonic() - self.began
-            own = children(self.process.pid)
-            self.pid = own[0] if self.traced else self.process.pid
-            self.pids = own if self.traced else [self.process.pid, *own]
-            if self.name == "roadstead" and os.environ.get("BENCH_PERF"):
-                profile(self.pid, self.folder.name)
-        except BaseException:
-            self.end()
-            raise
-
-    def is_ready(self):
-        return responds(self.port, self.ready_path)
+    def wait_until_ready(self, probe=None):
+        super().wait_until_ready(probe)
+        self.ready_after = time.monotonic() - self.began
+        own = children(self.process.pid)
+        self.pid = own[0] if self.traced else self.process.pid
+        self.pids = own if self.traced else [self.process.pid, *own]
+        if self.name == "roadstead" and os.environ.get("BENCH_PERF"):
+            profile(self.pid, self.home.name)
 
     def cpu(self):
         """Seconds of processor time, user and system, since the start."""
@@ -216,7 +194,7 @@ class Measured(servers.Server):
     def syncs(self):
         """How many calls of the traced server made the disk write so far."""
         # An interrupted call has two lines, of which only the second says "resumed".
-        lines = self.trace.read_text(errors="replace").splitlines()
+        lines = (self.home / "trace").read_text(errors="replace").splitlines()
         return sum("resumed" not in line and "(" in line for line in lines)
 
     def send_signal(self, number):
@@ -225,18 +203,42 @@ class Measured(servers.Server):
 
     def stop(self, how=signal.SIGTERM):
         self.must_run()
-        if self.shut_down(STOPPED_WITHIN, how) is None:
-            say(f"{self.name} did not stop within {STOPPED_WITHIN} s and was killed")
+        if self.shut_down(how) is None:
+            say(f"{self.name} did not stop within {self.stop_timeout} s and was killed")
+
+    def close(self):
+        self.stop()
+
+    def __exit__(self, kind, *_):
+        # A server that has exited must not hide the first problem.
+        with contextlib.suppress(Problem if kind else ()):
+            self.stop()
 
 
-class Server(Measured):
-    """A server that is ready, on a free port."""
+class Roadstead(Measured, Node):
+    # A wait with a deadline polls, which would add to the measured time.
+    command_timeout = None
 
-    def __init__(self, name, folder, traced=False, settings="", driver=None):
-        """`settings` are further lines of the configuration, `driver` those of another store."""
-        folder, port = Path(folder), free_port()
-        super().__init__(name, folder, port, command_of(name, folder, port, settings, driver), traced=traced)
-        self.become_ready()
+    def __init__(self, folder, settings=""):
+        super().__init__(folder, settings, roadstead(), name="roadstead", log=folder / "log")
+        self.client_variables = dict(os.environ)
+
+
+def prepared(name, folder, settings="", driver=None):
+    """Returns a server that is not started. `settings` are further lines of YAML, and `driver` those of another store."""
+    (folder / "data").mkdir(parents=True, exist_ok=True)
+    if name == "roadstead":
+        return Roadstead(folder, f"{settings}\n{storage_settings(driver)}" if driver else settings)
+    server = Measured(name, folder)
+    server.command = peer_command(name, folder, server.port, settings, driver)
+    return server
+
+
+def running(name, folder, traced=False, settings="", driver=None):
+    """Returns a server for a `with` block."""
+    server = prepared(name, folder, settings, driver)
+    server.traced = traced
+    return server
 
 
 def profile(pid, name):
@@ -255,18 +257,6 @@ def children(parent):
             if int(fields[1]) == parent:
                 found.append(int(stat.parent.name))
     return found
-
-
-@contextlib.contextmanager
-def running(name, folder, traced=False, settings="", driver=None):
-    server = Server(name, folder, traced, settings, driver)
-    try:
-        yield server
-    except BaseException:
-        with contextlib.suppress(Problem):
-            server.stop()
-        raise
-    server.stop()
 
 
 @contextlib.contextmanager

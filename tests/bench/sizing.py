@@ -2,7 +2,6 @@
 
 import os
 
-from admin import Admin
 from scale import scaled
 from servers import running
 from wire import MANIFEST, Batches, digest_of, manifest, request
@@ -18,7 +17,7 @@ def uploads(repository, blobs):
 
 
 def sizing(report, directory):
-    count, admin = scaled(5000), Admin()
+    count = scaled(5000)
     bases = [[os.urandom(64) for _ in range(SHARED_LAYERS)] for _ in range(REPOSITORIES)]
     blobs = [upload for repository, base in enumerate(bases) for upload in uploads(repository, base)]
     manifests = []
@@ -29,10 +28,10 @@ def sizing(report, directory):
         body = manifest(digest_of(config), len(config), [(digest_of(it), len(it)) for it in bases[repository] + layers])
         manifests.append((1, request("PUT", f"/v2/bench/app{repository}/manifests/v{number}", body, MANIFEST) + body))
     backup = directory / "sizing.backup"
-    with running("roadstead", directory / "sizing", settings=admin.settings) as server:
+    with running("roadstead", directory / "sizing") as server:
         batches = Batches(server.port, 32)
         batches.send(blobs)
         batches.send(manifests)
         batches.close()
-        admin.run("cluster", "backup", backup)
+        server.run("cluster", "backup", backup)
     report.row("metadata per ten-layer image, kB", {"roadstead": backup.stat().st_size / count / 1e3}, "{:.1f}")

@@ -5,7 +5,6 @@ import statistics
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from admin import Admin
 from gotools import Problem
 from kit.waiting import until
 from scale import scaled
@@ -16,21 +15,19 @@ CLIENTS = 8
 ROUNDS = 5
 
 
-def settings(admin, url):
+def settings(url):
     endpoints = [{"name": "bench", "url": url}] if url else []
-    return admin.settings + f"notifications:\n  endpoints: {json.dumps(endpoints)}\n"
+    return f"notifications:\n  endpoints: {json.dumps(endpoints)}\n"
 
 
-def pending(admin):
-    status = admin.run("webhook", "status", "--output", "json")
-    return sum(endpoint["backlog"] for endpoint in json.loads(status)["endpoints"])
+def pending(server):
+    return sum(endpoint["backlog"] for endpoint in server.json("webhook", "status")["endpoints"])
 
 
 def push_rate(directory, url):
     """Images pushed per second, and the seconds until their last event was delivered afterwards."""
-    admin = Admin()
     images = [Image(f"image-{number}") for number in range(scaled(1200))]
-    with running("roadstead", directory, settings=settings(admin, url)) as server:
+    with running("roadstead", directory, settings=settings(url)) as server:
 
         def push(client):
             with Connection(server.port) as connection:
@@ -41,7 +38,7 @@ def push_rate(directory, url):
         with ThreadPoolExecutor(CLIENTS) as pool:
             list(pool.map(push, range(CLIENTS)))
         pushed = time.monotonic()
-        until("the events are delivered", lambda: not pending(admin), 60, max_delay=0.05)
+        until("the events are delivered", lambda: not pending(server), 60, max_delay=0.05)
         return len(images) / (pushed - started), time.monotonic() - pushed
 
 
@@ -61,18 +58,17 @@ def pushes(report, directory):
 
 def memory_after(count, directory, url):
     """Resident MB before and after `count` tag pushes, ten in each request."""
-    admin = Admin()
     image = Image("backlog")
     tags = "&".join(f"tag=t{number}" for number in range(10))
     put = request("PUT", f"/v2/bench/app/manifests/t0?{tags}", image.manifest, MANIFEST) + image.manifest
-    with running("roadstead", directory, settings=settings(admin, url)) as server:
+    with running("roadstead", directory, settings=settings(url)) as server:
         with Connection(server.port) as connection:
             connection.push_image("bench/app", "t0", image)
         before = server.memory("VmRSS")
         batches = Batches(server.port, CLIENTS)
         batches.send((1, put) for _ in range(0, count, 10))
         batches.close()
-        if url and pending(admin) < count:
+        if url and pending(server) < count:
             raise Problem("the backlog is shorter than expected")
         return before, server.memory("VmRSS")
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import gotools
 from parts import MIB, renew_memory
 from report import Report
-from servers import ZOT, Server, all_running, say
+from servers import ZOT, Measured, all_running, say
 
 ZB = dataclasses.replace(ZOT, package="cmd/zb")
 CLIENTS, PUSHES = 2, 20
@@ -18,7 +18,7 @@ ROUNDS = 15
 TESTS = {"Push Monolith 10MB": "in one request", "Push Chunk Streamed 10MB": "streamed"}
 
 
-def pushes_per_second(server: Server, test: str, directory: Path) -> float:
+def pushes_per_second(server: Measured, test: str, directory: Path) -> float:
     options = [f"--concurrency={CLIENTS}", f"--requests={PUSHES}", f"--test-regex=^{test}$", "--skip-cleanup"]
     command = [gotools.installed(ZB, say), *options, f"--working-dir={directory}", f"http://127.0.0.1:{server.port}"]
     output = subprocess.run(command, capture_output=True, text=True, check=False)

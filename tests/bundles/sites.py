@@ -9,10 +9,10 @@ from pathlib import Path
 
 import content
 import credentials
+from kit.client import MANIFEST_TYPES
 from kit.ports import free_address
 from kit.processes import BINARY
 from logins import SecureRegistry
-from registry import MANIFEST_TYPES
 
 ADMIN = credentials.USER
 # Has no administrative role. May push to `*/open`, and pull from `*/shared`.

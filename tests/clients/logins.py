@@ -1,8 +1,6 @@
 """Each client over TLS: refused without credentials, then logs in, pushes and pulls."""
 
-import http.client
 import json
-import ssl
 from collections.abc import Callable
 from pathlib import Path
 
@@ -10,7 +8,6 @@ import content
 import credentials
 from credentials import PASSWORD, USER
 from kit.nodes import Node
-from registry import ANSWERED_WITHIN
 from scenarios import containerd, docker, podman
 from stage import Stage
 
@@ -23,16 +20,10 @@ class SecureRegistry(Node):
         self.mode = mode
         self.settings = credentials.auth_settings(folder, mode)
         self.headers["Authorization"] = credentials.BASIC
-        self._context = None
         if has_tls:
             self.settings = credentials.tls_settings(folder) + self.settings
-            self.client_variables = {"SSL_CERT_FILE": str(credentials.certificate(folder))}
-            self._context = ssl.create_default_context(cafile=credentials.certificate(folder))
-
-    def connect(self) -> http.client.HTTPConnection:
-        if self._context is None:
-            return super().connect()
-        return http.client.HTTPSConnection("127.0.0.1", self.port, timeout=ANSWERED_WITHIN, context=self._context)
+            self.ca = credentials.certificate(folder)
+            self.client_variables = {"SSL_CERT_FILE": str(self.ca)}
 
 
 def refused(stage: Stage, *command: str, stdin: str | None = None) -> None:

@@ -9,9 +9,9 @@ from pathlib import Path
 import content
 import credentials
 import programs
+from kit.client import MANIFEST_TYPES
 from kit.processes import BINARY
 from logins import SecureRegistry, log_in
-from registry import MANIFEST_TYPES
 from stage import Stage
 
 REPOSITORY = "public/app"

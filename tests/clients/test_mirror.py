@@ -13,10 +13,10 @@ import content
 import credentials
 import hub
 import programs
+from kit.client import Client
 from kit.nodes import Node
-from kit.ports import is_listening
+from kit.ports import free_address, is_listening
 from kit.waiting import until
-from registry import Registry
 from scenarios import containerd, docker
 from stage import Stage
 
@@ -58,7 +58,8 @@ class Mirror(unittest.TestCase):
 
     def roadstead(self, tokens=False, **sections):
         folder = Path(tempfile.mkdtemp(dir=self.folder))
-        registry = Node(folder, "".join(f"{name}: {json.dumps(value)}\n" for name, value in sections.items()))
+        registry = Node(folder)
+        registry.sections.update(sections)
         if tokens:
             registry.settings += credentials.auth_settings(folder, "access")
             self.log_in(registry)
@@ -67,7 +68,7 @@ class Mirror(unittest.TestCase):
     def distribution(self, storage=None, deletes=True):
         """Starts Distribution with Basic authentication."""
         folder = Path(tempfile.mkdtemp(dir=self.folder))
-        registry = Registry(None, folder)
+        registry = Client(free_address())
         storage = {**(storage or {"inmemory": {}}), "delete": {"enabled": deletes}}
         config = f"version: 0.1\nstorage: {json.dumps(storage)}\nhttp:\n  addr: {registry.address}\n"
         (folder / "config.yml").write_text(config + credentials.auth_settings(folder, "htpasswd"))

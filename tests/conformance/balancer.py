@@ -26,6 +26,6 @@ def balancing(ports, results):
     settings = results / "haproxy.cfg"
     settings.write_text(SETTINGS.read_text() + "\n".join(servers + front) + "\n")
     log = results / "haproxy.log"
-    with started([program, "-db", "-f", str(settings)], log) as process:
-        process.wait_for_path(port, "/readyz")
+    with started([program, "-db", "-f", str(settings)], results, log, f"127.0.0.1:{port}") as process:
+        process.wait_until_ready()
         yield port

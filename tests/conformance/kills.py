@@ -6,8 +6,6 @@ It is not a judge: what the killing must not change is looked at by who calls it
 import threading
 
 from gotools import Problem
-from kit.probes import leader
-from registry import Member
 
 # Requests that are answered between two kills; without them nearly all would be during failovers.
 BETWEEN = 60
@@ -20,11 +18,11 @@ class Kills:
     is ready, so that never more than one is missing, and until some more requests were answered.
     """
 
-    def __init__(self, nodes, answered):
+    def __init__(self, cluster, answered):
         self.count = 0
         # A function: how many requests were answered so far.
         self._answered = answered
-        self._nodes = nodes
+        self._cluster = cluster
         self._over = threading.Event()
         self._problem = None
         self._thread = threading.Thread(target=self._run)
@@ -48,13 +46,10 @@ class Kills:
             self._problem = problem
 
     def _kill_once(self):
-        killed = leader(self._nodes, Member.leads)
-        killed.end()
+        self._cluster.leader().end()
         self.count += 1
-        leader([node for node in self._nodes if node is not killed], Member.leads)
-        killed.start()
-        for node in self._nodes:
-            node.become_ready()
+        self._cluster.leader()
+        self._cluster.start()
 
     def _let_pass(self, count):
         before = self._answered()

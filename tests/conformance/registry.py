@@ -11,13 +11,13 @@ from pathlib import Path
 import storeconfig
 import credentials
 from gotools import Problem, cache
-from kit.configuration import configuration, filesystem, member_settings
-from kit.ports import free_ports
-from kit.probes import LEADS, fetched
-from processes import Process
+from kit.clusters import Cluster
+from kit.configuration import storage_settings
+from kit.nodes import Node
+from processes import stop
 
-# Continues the `cluster` section. Local reads may be stale, as documented, and could not be told from wrong ones.
-MEMBER = "  drain:\n    notice: 0s\n  reads:\n    local_after: 10m\n"
+# Local reads may be stale, as documented, and could not be told from wrong ones.
+MEMBER = {"name": "conformance", "drain": {"notice": "0s"}, "reads": {"local_after": "10m"}}
 
 
 def auth_mode() -> str:
@@ -37,14 +37,11 @@ def binary():
     return found.resolve()
 
 
-# --- Its configuration ---------------------------------------------------------------------------
-
-
 def storage(data, follows_redirects):
     """The lines of the configuration that say where blobs go: the same for every node."""
     store = os.environ.get("CONFORMANCE_STORE", "filesystem")
     if store == "filesystem":
-        return filesystem(data)
+        return f"  filesystem:\n    rootdirectory: {data}"
     if store != "bucket":
         raise Problem(f"CONFORMANCE_STORE={store} is neither filesystem nor bucket")
     lines = storeconfig.lines(root=f"conformance/{secrets.token_hex(4)}")
@@ -53,57 +50,37 @@ def storage(data, follows_redirects):
     return "\n".join(lines)
 
 
-# --- Its processes -------------------------------------------------------------------------------
-
-
-class Member(Process):
-    def __init__(self, name, command, folder, log, port, debug):
-        super().__init__(name, command, log, cwd=folder)
-        self.port, self._debug = port, debug
-
-    def become_ready(self):
-        self.wait_for_path(self._debug if auth_mode() else self.port, os.environ.get("CONFORMANCE_READY_PATH", "/readyz"))
-
-    def leads(self):
-        return LEADS in fetched(self._debug, "/metrics", timeout=5)
-
-
 def prepared(program, run, count, folder, results):
-    """The nodes, not started yet, with their configurations among the results."""
-    store = storage(folder / "data", run.follows_redirects)
-    ports = free_ports(3 * count)
-    for number in range(count):
-        port, debug = ports[count + number], ports[2 * count + number]
-        name = "the registry" if count == 1 else f"node{number}"
-        file = "registry" if count == 1 else name
-        datadir = folder / "metadata" / file
-        settings = f"cluster:\n  datadir: {datadir}\n"
+    """Returns nodes that are not started yet. Their configurations and logs are among the results."""
+    settings = storage_settings(storage(folder / "data", run.follows_redirects))
+    names = ["registry"] if count == 1 else [f"node{number}" for number in range(count)]
+    cluster = Cluster("the cluster", [Node(results / name, settings, program, name=name) for name in names])
+    for node in cluster.nodes:
+        node.ready_path = os.environ.get("CONFORMANCE_READY_PATH", "/readyz")
+        node.datadir = folder / "metadata" / node.name
+        node.use_datadir()
         if count > 1:
-            settings = member_settings("conformance", datadir, debug, ports[number], ports[:count]) + MEMBER
+            node.export_metrics()
         elif mode := auth_mode():
-            secure = credentials.tls_settings(folder) + credentials.auth_settings(folder, mode)
-            settings = f"  debug:\n    addr: 127.0.0.1:{debug}\n{secure}\n{settings}"
+            node.settings = credentials.tls_settings(folder) + credentials.auth_settings(folder, mode) + settings
+            node.ca = credentials.certificate(folder)
         if run.validation_disabled:
-            settings += "validation:\n  disabled: true\n"
-        path = results / ("config.yml" if count == 1 else f"{file}.yml")
-        path.write_text(configuration(port, store, settings))
-        command = [str(program), "serve", str(path)]
-        yield Member(name, command, folder, results / f"{file}.log", port, debug)
+            node.sections["validation"] = {"disabled": True}
+    if count > 1:
+        cluster.join(**MEMBER)
+    return cluster
 
 
 @contextlib.contextmanager
 def serving(program, run, count, folder, results):
     """Fresh nodes that are ready to answer."""
-    nodes = list(prepared(program, run, count, folder, results))
+    cluster = prepared(program, run, count, folder, results)
     try:
-        for node in nodes:
-            node.start()
-        for node in nodes:
-            node.become_ready()
-        yield nodes
-        for node in nodes:
+        cluster.start()
+        yield cluster
+        for node in cluster.nodes:
             node.must_run()
     finally:
-        for node in nodes:
-            # Of a cluster that goes as a whole, the last wait for somebody to lead after them.
-            node.stop() if count == 1 else node.end()
+        for node in cluster.nodes:
+            # In an orderly shutdown, the last members would wait for a successor to the leader.
+            stop(node) if count == 1 else node.end()

@@ -11,8 +11,9 @@ import tempfile
 from pathlib import Path
 
 import condatools
+from kit import nodes
 from kit.processes import BINARY, Daemon, execute
-from kit.waiting import Failure, wait_for
+from kit.waiting import DEADLINE, Failure, wait_for
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 DEPLOY = REPOSITORY / "deploy"
@@ -99,6 +100,23 @@ class Server(Daemon):
             return self.end(signal.SIGTERM, 60)
         except Failure:
             return self.end()
+
+
+class Node(nodes.Node):
+    """A node in a new directory. `sections` add or replace those of its configuration."""
+
+    # unittest runs no cleanups after Ctrl-C.
+    ready_timeout, has_own_session = DEADLINE, False
+
+    def __init__(self, address="", *, name="the registry", config=None, admin="", **sections):
+        home = directory()
+        super().__init__(home, name=name, log=home / "log", config=config, address=address, admin=admin)
+        self.sections.update({"storage": {"filesystem": {"rootdirectory": str(home / "data")}}, **sections})
+
+    def use_tls(self, files, host):
+        """Serves a certificate from the directory that `certificates` returned."""
+        self.http["tls"] = {"certificate": f"{files}/{host}.pem", "key": f"{files}/{host}.key"}
+        self.ca = files / "ca.pem"
 
 
 def certificates(*hosts):

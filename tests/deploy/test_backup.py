@@ -1,14 +1,13 @@
 """The commands of docs/guides/backup.md that copy a store and restore the copy, on stores with an imported tree."""
 
 import contextlib
-import json
 import shutil
 import unittest
 
 import other_servers
 import server
 from client import Client
-from harness import BINARY, Server, code_blocks, directory, run, shared
+from harness import BINARY, Node, code_blocks, directory, run, shared
 
 (TAKE,), (COPY,), (RESTORE,) = (
     code_blocks("backup.md", f"## {heading}") for heading in ("Take a backup", "Back up the blobs", "Rehearse a restore")
@@ -29,14 +28,10 @@ class Backup(unittest.TestCase):
         return {"filesystem": {"rootdirectory": str(self.files / name)}}
 
     def configure(self, name, storage):
-        (self.files / f"{name}.yml").write_text(json.dumps({
-            "version": "0.1", "storage": storage, "http": {"addr": self.address},
-            "cluster": {"datadir": str(self.files / f"{name}-metadata"), "admin": {"addr": self.admin}},
-        }))
-
-    def serve(self, name):
-        node = Server(self.addCleanup, BINARY, "serve", self.files / f"{name}.yml", env=FAST)
-        node.wait_for("the registry", self.client.ready)
+        node = Node(self.address, admin=self.admin, storage=storage)
+        node.config, node.variables = self.files / f"{name}.yml", FAST
+        node.use_datadir()
+        node.configure()
         return node
 
     def shell(self, script, is_online=True):
@@ -45,13 +40,12 @@ class Backup(unittest.TestCase):
 
     def import_tree(self, storage, export_options=""):
         """Starts a registry on a Distribution tree, which an export from another one has written."""
-        self.configure("origin", self.filesystem("origin"))
-        self.configure("config", storage)
-        origin = self.serve("origin")
+        self.node = self.configure("config", storage)
+        origin = self.configure("origin", self.filesystem("origin")).start(self.addCleanup)
         self.layers = {"imported": self.client.push("imported")}
         self.shell(f"roadstead export --to config.yml {export_options}")
-        origin.stop()
-        self.node = self.serve("config")
+        origin.close()
+        self.node.start(self.addCleanup)
         self.shell("roadstead import")
 
     def assert_copy_restores(self, prefix):
@@ -59,12 +53,12 @@ class Backup(unittest.TestCase):
         copy = COPY.replace("/var/lib/registry", "store").replace("/backup/registry", "copy").strip()
         self.shell(f"{TAKE}{copy} || {{ [ $? = 24 ] && {copy}; }}")
         self.assertEqual((self.files / "prefixes.txt").read_text().split(), [prefix, "roadstead/v1/"])
-        self.node.stop()
+        self.node.close()
         shutil.rmtree(self.files / "store")
 
-        self.configure("rehearsal", self.filesystem("copy"))
+        rehearsal = self.configure("rehearsal", self.filesystem("copy"))
         self.shell(RESTORE, is_online=False)
-        self.serve("rehearsal")
+        rehearsal.start(self.addCleanup)
         self.assertEqual({tag: self.client.pull(tag) for tag in self.layers}, self.layers)
 
     def test_imported_tree(self):

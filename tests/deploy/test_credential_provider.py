@@ -3,14 +3,11 @@
 import json
 import unittest
 
-from client import Client
 from crane import Crane
 from engine import docker
-from harness import BINARY, DEPLOY, Server, certificates, run
+from harness import BINARY, DEPLOY, Node, certificates, run
 from kit.waiting import wait_for
 from kube import HOST, SECRETLESS, cluster, pause_image
-
-ADMIN = "127.0.0.1:5113"
 
 
 class CredentialProvider(unittest.TestCase):
@@ -24,21 +21,19 @@ class CredentialProvider(unittest.TestCase):
             "name": "prod", "issuer": "https://kubernetes.default.svc", "audience": SECRETLESS,
             "jwks": f"{files}/jwks.json", "groupsclaim": "/kubernetes.io/namespace",
         }
-        (files / "config.yml").write_text(json.dumps({
-            "version": "0.1",
-            "storage": {"filesystem": {"rootdirectory": f"{files}/data"}},
-            "http": {"addr": SECRETLESS, "tls": {"certificate": f"{files}/{HOST}.pem", "key": f"{files}/{HOST}.key"}},
-            "auth": {"htpasswd": {"realm": "test", "path": f"{files}/htpasswd"}, "workloads": [issuer]},
-            "access": {"rules": [{"repositories": ["**"], "users": ["alice"], "actions": ["push"]}]},
-            "cluster": {"admin": {"addr": ADMIN}},
-        }))
-        Server(self.addCleanup, BINARY, "serve", files / "config.yml").wait_for("the registry", Client(SECRETLESS, ca).ready)
+        node = Node(
+            SECRETLESS,
+            auth={"htpasswd": {"realm": "test", "path": f"{files}/htpasswd"}, "workloads": [issuer]},
+            access={"rules": [{"repositories": ["**"], "users": ["alice"], "actions": ["push"]}]},
+        )
+        node.use_tls(files, HOST)
+        node.start(self.addCleanup)
         docker("save", f"--output={files}/image.tar", pause_image())
         crane = Crane(ca=files / "ca.pem")
         crane("auth", "login", SECRETLESS, "--username=alice", "--password=secret")
         for team in ("books", "bank"):
-            run(BINARY, "project", "create", team, f"--address={ADMIN}")
-            run(BINARY, "project", "add-member", team, f"--group=workload:prod:{team}", "--role=guest", f"--address={ADMIN}")
+            node.run("project", "create", team)
+            node.run("project", "add-member", team, f"--group=workload:prod:{team}", "--role=guest")
             crane("push", files / "image.tar", f"{SECRETLESS}/{team}/app:1")
             cluster().kubectl("create", "namespace", team)
             account = f"/api/v1/namespaces/{team}/serviceaccounts/default"

@@ -10,7 +10,7 @@ import unittest
 from urllib.parse import urlencode
 
 from client import Client
-from harness import BINARY, DEPLOY, Server, add_hosts, certificates, code_blocks, directory, run
+from harness import BINARY, DEPLOY, Node, Server, add_hosts, certificates, code_blocks, directory, run
 from kit.waiting import wait_for
 
 ALERTS = DEPLOY / "monitoring/alerts.yml"
@@ -32,10 +32,9 @@ class Guide(unittest.TestCase):
         # One node responds under all three names.
         add_hosts(self.addCleanup, {f"node{n}": f"127.0.1.{n}" for n in (1, 2, 3)})
         files = directory()
-        base = "version: 0.1\nstorage: {filesystem: {rootdirectory: data}}\nhttp: {addr: '127.0.0.1:5000'}\n"
-        (files / "config.yml").write_text(base + listener)
-        node = Server(self.addCleanup, BINARY, "serve", files / "config.yml")
-        node.wait_for("the node", Client("127.0.0.1:5000").ready)
+        node = Node("127.0.0.1:5000")
+        node.settings = listener
+        node.start(self.addCleanup)
 
         shutil.copy(ALERTS, files)
         (files / "prometheus.yml").write_text(scrape + "global: {scrape_interval: 2s}\n")

@@ -17,7 +17,8 @@ from urllib.parse import urlencode
 import failover
 from client import Client
 from crane import Crane
-from harness import BINARY, Server, add_hosts, code_blocks, directory, run, tool
+from harness import BINARY, Node, Server, add_hosts, code_blocks, directory, run, tool
+from kit import clusters
 from kit.images import sha256
 from kit.waiting import wait_for
 
@@ -94,26 +95,32 @@ class Cluster(Proxied):
             config = re.sub(r'(?<=[" ])(127\.0\.0\.1)?(:\d+)', rf"{ip}\2", config)
             # The proxy has the admin port on all addresses.
             (home / "config.yml").write_text(config.replace(":5056", f":{NODE_ADMIN_PORT}"))
-        cls.contexts = directory() / "contexts.json"
+            node = Node(f"{name}:5000", name=name, config=home / "config.yml", admin=f"{ip}:5055")
+            node.ca, node.variables = cls.ca, {"REGISTRY_CLUSTER_ADMIN_ADDR": node.admin}
+            if cls.proxy is nginx:
+                node.variables["REGISTRY_CLUSTER_FORWARD"] = "true"
+            cls.addClassCleanup(node.close)
+            cls.nodes[name] = node
 
-    def start_node(self, cleanup, name, **variables):
-        variables["REGISTRY_CLUSTER_ADMIN_ADDR"] = f"{NODES[name]}:5055"
-        if type(self).proxy is nginx:
-            variables["REGISTRY_CLUSTER_FORWARD"] = "true"
-        return Server(cleanup, BINARY, "serve", self.setup / "nodes" / name / "config.yml", env=variables)
+    def start_node(self, name, ready_path, **variables):
+        """Starts a stopped node with other variables, until the end of the test."""
+        node = self.nodes[name]
+        node.serve(**variables)
+        self.addCleanup(node.close)
+        node.wait_until_ready(lambda: node.responds(ready_path))
 
     def cli(self, *arguments, **options):
-        return run(BINARY, *arguments, env={"ROADSTEAD_CONTEXTS": str(self.contexts)}, **options)
+        """Runs the CLI with the saved login, which connects through the proxy."""
+        return self.nodes["node1.example"].run(*arguments, user="admin", **options).stdout
 
     def log_in(self):
         self.cli("login", f"https://{HOST}", f"--ca={self.ca}", "--username=admin", "--password-stdin", stdin=self.password)
 
     def setUp(self):
-        for name in NODES:
-            if name not in self.nodes or self.nodes[name].poll() is not None:
-                self.nodes[name] = self.start_node(self.addClassCleanup, name)
-        for name, node in self.nodes.items():
-            node.wait_for(name, self.connect(f"{name}:5000").ready)
+        for node in self.nodes.values():
+            if node.has_exited:
+                node.end()
+        clusters.Cluster("the cluster", self.nodes.values()).start()
         self.start_proxy()
 
     def test_crane_signs_in_and_transfers_a_large_layer(self):
@@ -143,7 +150,7 @@ class Cluster(Proxied):
         self.client.headers.update(claimed)
         self.assertRegex(self.client.start_upload(), f"^https://{HOST}/v2/app/")
         self.client.push("audited")
-        audit = run(BINARY, "audit", "list", f"--address={NODES['node1.example']}:5055", "--repository=app", "--output=json")
+        audit = self.nodes["node1.example"].run("audit", "list", "--repository=app", "--output=json").stdout
         self.assertIn(f'"{CLIENT}"', audit)
         self.assertNotIn("192.0.2.99", audit)
 
@@ -164,7 +171,7 @@ class Cluster(Proxied):
         self.assertIn(">app<", visit("GET", "/ui/"))
 
     def test_no_request_fails_while_a_node_drains(self):
-        node = self.nodes["node1.example"]
+        node = self.nodes["node1.example"].process
         node.terminate()
         deadline = time.monotonic() + 120
         while node.poll() is None:
@@ -174,14 +181,13 @@ class Cluster(Proxied):
         self.assertEqual(self.client.push(), self.client.pull())
 
     def test_draining_node_finishes_its_transfers(self):
-        failover.check_drain(self.client, self.nodes["node1.example"].terminate, self.connect("node1.example:5000"))
-        self.assertEqual(self.nodes["node1.example"].wait(60), 0)
+        failover.check_drain(self.client, self.nodes["node1.example"].process.terminate, self.connect("node1.example:5000"))
+        self.assertEqual(self.nodes["node1.example"].process.wait(60), 0)
 
     def test_pushes_avoid_a_node_without_free_space(self):
         self.nodes["node3.example"].end()
         reserve = str(shutil.disk_usage(self.setup).total)
-        full = self.start_node(self.addCleanup, "node3.example", REGISTRY_STORAGE_RESERVE=reserve)
-        full.wait_for("the node", lambda: self.connect("node3.example:5000").request("GET", "/"))
+        self.start_node("node3.example", "/", REGISTRY_STORAGE_RESERVE=reserve)
         for _ in failover.during_checks():
             self.client.request("GET", "/v2/")
         for _ in range(6):
@@ -223,8 +229,7 @@ class Cluster(Proxied):
         for _ in NODES:
             self.assertEqual(sha256(self.client.request("GET", f"/v2/app/blobs/{layer}").body), layer)
 
-        empty = self.start_node(self.addCleanup, "node2.example", REGISTRY_CLUSTER_DATADIR=str(directory()))
-        empty.wait_for("the replacement", lambda: self.connect("node2.example:5000").request("GET", "/livez"))
+        self.start_node("node2.example", "/livez", REGISTRY_CLUSTER_DATADIR=str(directory()))
         for _ in failover.during_checks():
             self.assertEqual(sha256(self.client.request("GET", f"/v2/app/blobs/{layer}").body), layer)
         # nginx cannot tell that the replacement has not started.

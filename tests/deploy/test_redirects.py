@@ -4,9 +4,8 @@ import unittest
 
 import s3_servers
 import server
-from client import Client
 from crane import Crane
-from harness import BINARY, Server, add_hosts, code_blocks, directory, shared
+from harness import Node, add_hosts, code_blocks, directory, shared
 
 IMAGE = "registry.example.com:5000/app:1"
 
@@ -21,22 +20,14 @@ class PrivateStore(unittest.TestCase):
 
     def push(self, **settings):
         """Starts a registry with these REGISTRY_STORAGE_* settings, and pushes an image."""
-        store, config = self.store, directory() / "config.yml"
-        config.write_text(f"""
-version: 0.1
-http: {{addr: ":5000"}}
-storage:
-  s3:
-    regionendpoint: {store.endpoint}
-    forcepathstyle: true
-    region: {store.region}
-    bucket: {store.bucket}
-    rootdirectory: /{self.id()}
-    accesskey: {store.access_key}
-    secretkey: "{store.secret_key}"
-""")
-        env = {"NO_PROXY": "*", **{f"REGISTRY_STORAGE_{name}": value for name, value in settings.items()}}
-        Server(self.addCleanup, BINARY, "serve", config, env=env).wait_for("the registry", Client("127.0.0.1:5000").ready)
+        store = self.store
+        s3 = {
+            "regionendpoint": store.endpoint, "forcepathstyle": True, "region": store.region, "bucket": store.bucket,
+            "rootdirectory": f"/{self.id()}", "accesskey": store.access_key, "secretkey": store.secret_key,
+        }
+        node = Node("127.0.0.1:5000", storage={"s3": s3}, http={"addr": ":5000"})
+        node.variables = {"NO_PROXY": "*", **{f"REGISTRY_STORAGE_{name}": value for name, value in settings.items()}}
+        node.start(self.addCleanup)
         self.crane = Crane("--insecure")
         return self.crane.push(IMAGE, 1024)
 

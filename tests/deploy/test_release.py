@@ -11,7 +11,7 @@ from urllib.parse import parse_qs, urlsplit
 
 from client import Client
 from engine import debian_image, docker, environment
-from harness import BINARY, HA_VALUES, REPOSITORY, Server, certificates, directory, helm, run, tool
+from harness import BINARY, HA_VALUES, REPOSITORY, Node, certificates, directory, helm, run, tool
 from kit.images import sha256
 from kit.waiting import wait_for
 
@@ -130,19 +130,13 @@ class Release(unittest.TestCase):
     def setUpClass(cls):
         home = directory()
         (home / "htpasswd").write_text(f"publisher:{PASSWORD_HASH}\n")
-        (home / "config.yml").write_text(json.dumps({
-            "version": 0.1,
-            "storage": {"filesystem": {"rootdirectory": str(home / "data")}},
-            "http": {"addr": REGISTRY},
-            "auth": {"htpasswd": {"realm": "test", "path": str(home / "htpasswd")}},
-            "access": {"rules": [
-                {"repositories": ["example/**"], "users": ["publisher"], "actions": ["pull", "push"]},
-                {"repositories": ["example/**"], "anonymous": True, "actions": ["pull"]},
-                {"repositories": ["staging", "mirror/**"], "anonymous": True, "actions": ["pull", "push"]},
-            ]},
-        }))
-        registry = Server(cls.addClassCleanup, BINARY, "serve", home / "config.yml")
-        registry.wait_for("the registry", Client(REGISTRY).ready)
+        rules = [
+            {"repositories": ["example/**"], "users": ["publisher"], "actions": ["pull", "push"]},
+            {"repositories": ["example/**"], "anonymous": True, "actions": ["pull"]},
+            {"repositories": ["staging", "mirror/**"], "anonymous": True, "actions": ["pull", "push"]},
+        ]
+        auth = {"htpasswd": {"realm": "test", "path": str(home / "htpasswd")}}
+        Node(REGISTRY, auth=auth, access={"rules": rules}).start(cls.addClassCleanup)
 
         cls.dist = dist = directory()
         make("dist", dist, BINARY=str(BINARY))

@@ -7,24 +7,20 @@ import unittest
 
 from client import Client
 from engine import docker
-from harness import BINARY, DEPLOY, Server, certificates, code_blocks, directory, run, tool
+from harness import BINARY, DEPLOY, Node, certificates, code_blocks, directory, run, tool
 from kit.images import sha256
 from kit.waiting import wait_for
 from kube import HOST, cluster
 
 NAMESPACE = "roadstead-in-use"
 ACCOUNT = f"system:serviceaccount:{NAMESPACE}:reporter"
-ADDRESS, ADMIN = f"{HOST}:5100", "127.0.0.1:5103"
+ADDRESS = f"{HOST}:5100"
 KINDS = {"Deployment": "apps/v1", "StatefulSet": "apps/v1", "DaemonSet": "apps/v1", "CronJob": "batch/v1", "Pod": "v1"}
 TAGS = [kind.lower() for kind in KINDS]
 
 
 def kubectl(*arguments, **options):
     return cluster().kubectl(*arguments, **options)
-
-
-def admin(*arguments):
-    return json.loads(run(BINARY, *arguments, f"--address={ADMIN}", "--output=json"))
 
 
 def workload(kind):
@@ -68,19 +64,14 @@ class Reporter(unittest.TestCase):
         kubectl("patch", "cronjob", "reporter", f"--namespace={NAMESPACE}", '--patch={"spec": {"suspend": true}}')
         files = certificates(HOST)
         (files / "htpasswd").write_text(run(BINARY, "htpasswd", "alice", stdin="secret"))
-        (files / "config.yml").write_text(json.dumps({
-            "version": "0.1",
-            "storage": {"filesystem": {"rootdirectory": "data"}},
-            "http": {"addr": ADDRESS, "tls": {"certificate": f"{files}/{HOST}.pem", "key": f"{files}/{HOST}.key"}},
-            "auth": {"htpasswd": {"realm": "test", "path": f"{files}/htpasswd"}},
-            "cluster": {"admin": {"addr": ADMIN}},
-        }))
+        self.node = Node(ADDRESS, auth={"htpasswd": {"realm": "test", "path": f"{files}/htpasswd"}})
+        self.node.use_tls(files, HOST)
+        self.node.start(self.addCleanup)
         self.client = Client(ADDRESS, (files / "ca.pem").read_text(), "alice:secret")
-        Server(self.addCleanup, BINARY, "serve", files / "config.yml").wait_for("the registry", self.client.ready)
         for tag in [*TAGS, "unused", "by-digest"]:
             self.client.push(tag)
-        robot = admin("robot", "create", "prod", "--grant=none:pull")
-        admin("in-use", "bind", "prod", f"--identity={robot['username']}", "--repository=**")
+        robot = self.node.json("robot", "create", "prod", "--grant=none:pull")
+        self.node.json("in-use", "bind", "prod", f"--identity={robot['username']}", "--repository=**")
         # As an editor saves it, with a final newline.
         (files / "password").write_text(robot["secret"] + "\n")
         kubectl(
@@ -107,7 +98,7 @@ class Reporter(unittest.TestCase):
         return output
 
     def in_use(self):
-        return sorted(image["tags"][0] for image in admin("image", "list", "app")["images"] if image["is_in_use"])
+        return sorted(image["tags"][0] for image in self.node.json("image", "list", "app")["images"] if image["is_in_use"])
 
     def test_retention_keeps_what_each_kind_runs(self):
         # The kubelet reports the digest that a pod runs, which its tag may no longer have.
@@ -119,17 +110,17 @@ class Reporter(unittest.TestCase):
         self.report()
         self.assertEqual(self.in_use(), sorted([*TAGS, "by-digest"]))
 
-        (user,) = admin("image", "show", "app:deployment")["used_by"]
+        (user,) = self.node.json("image", "show", "app:deployment")["used_by"]
         self.assertEqual((user["source"], user["workloads"][0]), ("prod", "shop/deployment/deployment"))
         policy = directory() / "policy.yml"
         policy.write_text("retention: [{repositories: [app], keep: {nothing: true}}]")
-        admin("policy", "apply", policy)
-        admin("retention", "run")
+        self.node.json("policy", "apply", policy)
+        self.node.json("retention", "run")
         tags = json.loads(self.client.request("GET", "/v2/app/tags/list").body)["tags"]
         self.assertEqual(tags, sorted([*TAGS, "by-digest"]))
 
         output = kubectl("get", "pods,deployments,statefulsets,daemonsets,cronjobs", "-A", "-o", "json")
-        result = run(BINARY, "in-use", "report", "--source=prod", "-", f"--address={ADMIN}", stdin=output)
+        result = self.node.run("in-use", "report", "--source=prod", "-", stdin=output).stdout
         # The job may have seen the digest of its own pod, which is gone now.
         self.assertRegex(result, r"\(0 added, [01] removed\)")
         self.assertEqual(self.in_use(), sorted([*TAGS, "by-digest"]))
@@ -146,7 +137,7 @@ class Reporter(unittest.TestCase):
             "KUBECONFIG": str(cluster().kubeconfig), "KUBECACHEDIR": str(directory()),
         })
         self.addCleanup(kubectl, "delete", "clusterrolebinding", "roadstead-in-use-knative")
-        admin("image", "delete", "app:pod", "--force", "--yes")
+        self.node.json("image", "delete", "app:pod", "--force", "--yes")
 
         # The kubelet does not keep the order of lines from two streams.
         *warnings, response = sorted(self.report().splitlines())
@@ -156,18 +147,18 @@ class Reporter(unittest.TestCase):
 
     def test_a_failed_list_reports_nothing(self):
         self.report()
-        before = admin("in-use", "list")
+        before = self.node.json("in-use", "list")
         rules = self.get("clusterrole", NAMESPACE)["rules"]
         for rule in rules:
             with self.subTest(rule["resources"]):
                 others = json.dumps({"rules": [other for other in rules if other is not rule]})
                 kubectl("patch", "clusterrole", NAMESPACE, "--type=merge", "--patch", others)
                 self.assertIn(f"{rule['resources'][0]}?pretty=false failed with status 403", self.report(fails=True))
-                self.assertEqual(admin("in-use", "list"), before)
+                self.assertEqual(self.node.json("in-use", "list"), before)
         self.assertEqual(self.in_use(), sorted(TAGS))
 
     def test_a_refused_report_fails_the_job(self):
-        admin("in-use", "bind", "prod", "--identity=robot+other", "--repository=**")
+        self.node.json("in-use", "bind", "prod", "--identity=robot+other", "--repository=**")
         self.assertIn("no in-use source of this name is bound to `robot+prod`", self.report(fails=True))
         self.assertEqual(self.in_use(), [])
 

@@ -219,9 +219,9 @@ class Check(CopyTest):
         self.add_shop()
         self.harbor.push("shop/web:1")
         self.copy()
-        self.node.__exit__()
+        self.node.close()
         self.node.settings = self.node.settings.replace("rules: [", everyone)
-        self.node.__enter__()
+        self.node.start()
         self.assertEqual(names(self.check(PROBLEMS)["problems"]), [("exposed", "shop/web")])
 
     def test_an_anonymous_answer_does_not_hide_chartmuseum(self):

@@ -89,7 +89,7 @@ class Credentials(unittest.TestCase):
         for command in (["robot", "list"], ["get", "robots", "--output=json"], ["audit", "list"]):
             shown += (text := self.node.run(*command).stdout)
             self.assertIn(LOGIN, text)
-        shown += self.node.get("/ui/admin/robots")[1].decode() + self.node.errors.read_text()
+        shown += self.node.get("/ui/admin/robots")[1].decode() + self.node.output()
         self.assertIn(f"Also logs in as {LOGIN}", shown)
         self.assertNotIn(SALT, shown)
 
@@ -207,7 +207,7 @@ class Credentials(unittest.TestCase):
         self.assertEqual(self.node.stop(), [])
         shutil.rmtree(self.node.directory / "data/roadstead/metadata")
         self.node.run("cluster", "restore", "before.backup", "--take-over", "--config", "config.yml")
-        self.node.__enter__()
+        self.node.start()
 
         self.assertEqual(self.status("robot$off"), 401)
         self.apply(*documents, robot("later"))

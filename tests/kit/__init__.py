@@ -1,1 +1,1 @@
-"""Nodes, processes, waiting and images for the Python suites."""
+"""Nodes, clusters, processes, waiting and images for the Python suites. Nothing here imports from a suite."""

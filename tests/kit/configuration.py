@@ -1,31 +1,22 @@
 """The text of a node's configuration file."""
 
-from __future__ import annotations
+import json
+import re
+from typing import Any
 
-from pathlib import Path
-
-
-def filesystem(directory: Path) -> str:
-    return f"  filesystem:\n    rootdirectory: {directory}"
+Sections = dict[str, Any]
 
 
-def configuration(port: int, storage: str, settings: str = "") -> str:
-    """`storage` has the lines of that section. `settings` continues the `http` section or adds other sections."""
-    return f"version: 0.1\nstorage:\n{storage}\n  delete:\n    enabled: true\nhttp:\n  addr: 127.0.0.1:{port}\n{settings}"
+def render(sections: Sections, settings: str = "") -> str:
+    """Returns JSON, unless there are `settings`: YAML that continues `http`, and adds or replaces other sections."""
+    if not settings:
+        return json.dumps(sections, indent=2)
+    omitted = {"http", *re.findall(r"^(\w+):", settings, re.MULTILINE)}
+    lines = [f"{name}: {json.dumps(value)}" for name, value in sections.items() if name not in omitted]
+    http = [f"  {name}: {json.dumps(value)}" for name, value in sections["http"].items()]
+    return "\n".join([*lines, "http:", *http, settings])
 
 
-def member_settings(name: str, datadir: Path, debug: int, peer: int, peers: list[int]) -> str:
-    """Returns `settings` for a member that exports metrics. They end in the `cluster` section."""
-    return f"""\
-  debug:
-    addr: 127.0.0.1:{debug}
-    prometheus:
-      enabled: true
-cluster:
-  name: {name}
-  datadir: {datadir}
-  listen: 127.0.0.1:{peer}
-  members: [{", ".join(f"127.0.0.1:{port}" for port in peers)}]
-  admin:
-    addr: 127.0.0.1:0
-"""
+def storage_settings(driver: str) -> str:
+    """Returns the `storage` section for the indented lines of a driver, with deletion enabled."""
+    return f"storage:\n{driver}\n  delete:\n    enabled: true\n"

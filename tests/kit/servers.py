@@ -1,14 +1,15 @@
 """The life of a node, or of another server, across restarts."""
 
-from __future__ import annotations
-
 import contextlib
+import os
 import signal
 import subprocess
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
+from kit.client import Client
+from kit.ports import free_address
 from kit.processes import Daemon
 from kit.waiting import DEADLINE, Failure, until
 
@@ -17,15 +18,67 @@ def tail(text: str) -> str:
     return "\n".join(f"    {line}" for line in text.splitlines()[-20:])
 
 
-class Server:
-    def __init__(self, name: str, log: Path) -> None:
-        self.name, self._log = name, log
+class Server(Client):
+    """Runs in the directory `home`, from `start` to `close` or within a `with` block."""
+
+    ready_path = "/readyz"
+    # In seconds: the deadline and the longest delay of the wait for readiness, and the deadline of a shutdown.
+    ready_timeout: float = 60
+    max_delay: float = 0.05
+    stop_timeout: float = 60
+    # In its own session, the process does not receive Ctrl-C, so the suite can stop it in order.
+    has_own_session = True
+    # The environment of the process, apart from `variables`.
+    inherited: Mapping[str, str] = os.environ
+
+    def __init__(
+        self, name: str, home: Path, command: Iterable[object] = (), address: str = "", log: Path | None = None
+    ) -> None:
+        super().__init__(address or free_address())
+        home.mkdir(parents=True, exist_ok=True)
+        self.name, self.home, self.command, self._log = name, home, list(command), log or home / "log"
+        self.variables: dict[str, str] = {}
         self.process: Daemon | None = None
         self.is_paused = self._may_exit = False
 
-    def launch(self, command: Iterable[object], **options: Any) -> None:
-        """Starts the process without waiting for it. `options` are those of `Popen`."""
+    def launch(self, command: Iterable[object], variables: Mapping[str, str] | None = None, **options: Any) -> None:
+        """`options` are those of `Popen`."""
+        environment = {**self.inherited, **self.variables, **(variables or {})}
+        options.update(env=environment, cwd=self.home, start_new_session=self.has_own_session)
         self.process = Daemon(command, self._log, **options)
+
+    def serve(self) -> None:
+        """Starts the process without waiting for it."""
+        self.launch(self.command)
+
+    def start(self, cleanup: Callable[..., object] | None = None) -> Self:
+        """Starts the process and waits until it is ready. `cleanup` registers the function that stops it."""
+        self.serve()
+        try:
+            self.wait_until_ready()
+        except BaseException:
+            self.end()
+            raise
+        if cleanup:
+            cleanup(self.close)
+        return self
+
+    def close(self) -> None:
+        if self.is_started:
+            self.shut_down()
+
+    def __enter__(self) -> Self:
+        return self.start()
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def is_ready(self) -> bool:
+        return self.responds(self.ready_path)
+
+    def is_leader(self) -> bool:
+        """Whether the server leads its cluster. Raises one of `UNAVAILABLE` if it does not respond."""
+        return False
 
     @property
     def is_started(self) -> bool:
@@ -43,15 +96,15 @@ class Server:
         if (process := self.process) and process.poll() is not None and not self._may_exit:
             raise Failure(f"{self.name} exited with {process.returncode}:\n{tail(process.log())}")
 
-    def wait_until_ready(self, probe: Callable[[], object], seconds: float = DEADLINE, max_delay: float = 1) -> None:
-        """Fails at once if the process exits."""
+    def wait_until_ready(self, probe: Callable[[], object] | None = None) -> None:
+        """`probe` replaces `is_ready`. Fails immediately if the process exits."""
 
         def is_ready() -> object:
             self.must_run()
-            return probe()
+            return (probe or self.is_ready)()
 
         try:
-            until(f"{self.name} is ready", is_ready, seconds, max_delay=max_delay)
+            until(f"{self.name} is ready", is_ready, self.ready_timeout, max_delay=self.max_delay)
         except Failure as failure:
             raise failure if self.has_exited else Failure(f"{failure}\n{tail(self.output())}") from None
 
@@ -77,12 +130,12 @@ class Server:
             self.process.end(number, seconds)
             self.process, self.is_paused = None, False
 
-    def shut_down(self, seconds: float, number: int = signal.SIGTERM) -> int | None:
-        """Sends a signal, and returns the exit status. Kills a process that takes longer, and returns None."""
+    def shut_down(self, number: int = signal.SIGTERM) -> int | None:
+        """Sends a signal, and returns the exit status. Kills the process after `stop_timeout`, and returns None."""
         assert self.process, f"{self.name} is not started"
         self.send_signal(number)
         with contextlib.suppress(subprocess.TimeoutExpired):
-            return self.process.wait(seconds)
+            return self.process.wait(self.stop_timeout)
         self.send_signal(signal.SIGKILL)
         self.process.wait()
         return None

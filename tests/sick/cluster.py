@@ -2,18 +2,16 @@
 
 import contextlib
 import glob
-import json
 import os
-import re
 import shutil
-import urllib.request
 from pathlib import Path
 
 import s3_servers
 import server
 from client import Client
 from harness import Server, run
-from kit.processes import BINARY, execute
+from kit import clusters
+from kit.processes import BINARY
 from kit.waiting import wait_for
 from unit import Unit
 
@@ -36,11 +34,13 @@ class Machine:
         self.disk, self.log = cluster.home / name, cluster.home / f"{name}.log"
         self.clock_file, self.slow_fsync_file = self.files / "clock", self.files / "slow-fsync"
         self.client = Client(f"{host}:5000", cluster.ca.read_text(), cluster.user)
-        self.id = self.unit = None
-        self._cleanup, self._home = cleanup, cluster.home
+        self.id = None
+        config = cluster.home / "etc/config.yml"
+        self.unit = Unit(self.files, name=name, log=self.log, config=config, address=self.client.address, admin="127.0.0.1:5055")
+        self.unit.ca, self.unit.debug, self.unit.client_variables = cluster.ca, f"{host}:5002", dict(os.environ)
         # All nodes have the same paths in their files. `ip netns exec` keeps these mounts private.
         mounts = f"mount --bind {self.files} {cluster.home}/etc; mount --bind {self.disk} {cluster.home}/data"
-        self._inside = ["ip", "netns", "exec", name, "sh", "-ec", f'{mounts}; exec "$@"', "sh"]
+        self.unit.prefix = ["ip", "netns", "exec", name, "sh", "-ec", f'{mounts}; exec "$@"', "sh"]
 
         run("ip", "netns", "add", name)
         cleanup(run, "ip", "netns", "delete", name)
@@ -52,6 +52,7 @@ class Machine:
         self.disk.mkdir()
         run("mount", "-t", "tmpfs", "-o", "size=512m", "tmpfs", self.disk)
         cleanup(run, "umount", "--lazy", self.disk)
+        cleanup(self.unit.kill)
 
         self.clock_file.write_text("+0")
         with open(self.files / "environment", "a") as environment:
@@ -74,38 +75,31 @@ ROADSTEAD_DEPENDENCY_QUIET_MS=20000
                 print(f"REGISTRY_{key.replace('.', '_').upper()}={value}", file=environment)
 
     def start(self):
-        self.unit = Unit(self.files / "roadstead.service", self._inside, self.log)
-        self._cleanup(self.unit.kill)
+        self.unit.serve()
 
     def restart(self):
         assert (status := self.unit.stop()) == 0, f"{self.name} exited with {status}"
         self.start()
 
     def run(self, *command):
-        return run(*self._inside, *command)
-
-    def roadstead(self, *arguments, allow=()):
-        """Runs the CLI on this machine. It must exit with 0 or a status in `allow`."""
-        environment = {**os.environ, "ROADSTEAD_CONTEXTS": str(self.files / "contexts.json")}
-        return execute(*self._inside, BINARY, *arguments, statuses=(0, *allow), env=environment)
+        return run(*self.unit.prefix, *command)
 
     def admin(self, *arguments, allow=()):
-        return self.roadstead(*arguments, "--address=127.0.0.1:5055", allow=allow)
+        """Runs the CLI on this machine. It must exit with 0 or a status in `allow`."""
+        return self.unit.run(*arguments, statuses=(0, *allow))
 
     def passes_config_check(self):
-        return self.roadstead("config", "check", self._home / "etc/config.yml", allow=(3, 4)).returncode == 0
+        return self.admin("config", "check", self.unit.config, allow=(3, 4)).returncode == 0
 
     def status(self):
-        return json.loads(self.admin("cluster", "status", "--output=json").stdout)
+        return self.unit.json("cluster", "status")
 
     def conditions(self):
-        return json.loads(self.admin("doctor", "--output=json", allow=(PROBLEMS_FOUND,)).stdout)["conditions"]
+        return self.unit.json("doctor", statuses=(0, PROBLEMS_FOUND))["conditions"]
 
     def metrics(self):
-        """Scrapes the node from another machine, and returns the value of each series."""
-        with urllib.request.urlopen(f"http://{self.host}:5002/metrics", timeout=3) as response:
-            text = response.read().decode()
-        return {series: float(value) for series, value in re.findall(r"^(\w.*) (\S+)$", text, re.M)}
+        """Scrapes the node from another machine."""
+        return self.unit.metrics(timeout=3)
 
     def is_leader(self):
         return self.metrics()["roadstead_raft_is_leader"] == 1
@@ -167,12 +161,10 @@ class Cluster(Site):
         credentials = {"storage.s3.accesskey": self.store.access_key, "storage.s3.secretkey": self.store.secret_key}
         for node in self.nodes:
             node.configure({**credentials, **(settings or {})})
-            node.start()
-        wait_for("all voters", lambda: sum(it["is_voter"] for it in self.nodes[0].status()["members"]) == size)
+        clusters.Cluster("the cluster", [node.unit for node in self.nodes]).form()
         ids = {it["address"]: it["node"] for it in self.nodes[0].status()["members"]}
         for node in self.nodes:
             node.id = ids[node.peer]
-            wait_for(f"{node.name} to be ready", node.client.ready)
 
         # The second file only lets the test read the state of the servers.
         (home / "stats.cfg").write_text("listen test-stats\n bind 127.0.0.1:8404\n mode http\n stats uri /\n")

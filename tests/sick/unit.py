@@ -1,48 +1,49 @@
-"""Supervises a process by the settings of a systemd unit file."""
+"""A node that is supervised by the settings of its systemd unit file."""
 
 import re
 import signal
 import threading
 from pathlib import Path
 
-from kit.processes import Daemon
+from kit.nodes import Node
+from kit.waiting import DEADLINE
 
 
 def assignments(file):
     return dict(re.findall(r"^(\w+)=(.*)$", file.read_text(), re.M))
 
 
-class Unit:
-    def __init__(self, file, prefix, log):
-        """Starts the unit's command as the arguments of `prefix`, which must exec it."""
-        self._settings, self._prefix, self._log = assignments(file), prefix, log
-        assert self._settings["Restart"] == "on-failure", "only Restart=on-failure is implemented"
+class Unit(Node):
+    """`home` has the unit file and its environment file. `exits` has the exit statuses since the last start."""
+
+    ready_timeout = command_timeout = DEADLINE
+    max_delay, has_own_session = 0.3, False
+
+    def serve(self):
+        self._service = assignments(self.home / "roadstead.service")
+        assert self._service["Restart"] == "on-failure", "only Restart=on-failure is implemented"
         # The unit has the path that the process sees. Here the file is next to the unit.
-        self._environment = assignments(file.with_name(Path(self._settings["EnvironmentFile"]).name))
-        self._stopped, self._lock = threading.Event(), threading.Lock()
-        self.exits = []
-        self._spawn()
-        threading.Thread(target=self._supervise, daemon=True).start()
+        variables = assignments(self.home / Path(self._service["EnvironmentFile"]).name)
+        command = [*self.prefix, "env", "-i", *map("=".join, variables.items()), *self._service["ExecStart"].split()]
+        self._stopped, self._lock, self.exits = threading.Event(), threading.Lock(), []
+        self.launch(command)
+        threading.Thread(target=self._supervise, args=(command, self.process, self._stopped, self.exits), daemon=True).start()
 
-    def _spawn(self):
-        variables = map("=".join, self._environment.items())
-        command = [*self._prefix, "env", "-i", *variables, *self._settings["ExecStart"].split()]
-        self.process = Daemon(command, self._log)
-
-    def _supervise(self):
-        final = {0, *map(int, self._settings["RestartPreventExitStatus"].split())}
+    def _supervise(self, command, process, stopped, exits):
+        final = {0, *map(int, self._service["RestartPreventExitStatus"].split())}
         while True:
-            self.exits.append(self.process.wait())
-            self._stopped.wait(float(self._settings["RestartSec"]))
+            exits.append(process.wait())
+            stopped.wait(float(self._service["RestartSec"]))
             with self._lock:
-                if self._stopped.is_set() or self.exits[-1] in final:
+                if stopped.is_set() or exits[-1] in final:
                     return
-                self._spawn()
+                self.launch(command)
+                process = self.process
 
     def _end(self, number):
         with self._lock:
             self._stopped.set()
-        return self.process.end(number, float(self._settings["TimeoutStopSec"]))
+        return self.process.end(number, float(self._service["TimeoutStopSec"]))
 
     def stop(self):
         """Ends the process as `systemctl stop` would, and returns its exit status."""
@@ -50,4 +51,5 @@ class Unit:
 
     def kill(self):
         """Ends the process without a restart, as the loss of its machine would."""
-        self._end(signal.SIGKILL)
+        if self.is_started:
+            self._end(signal.SIGKILL)

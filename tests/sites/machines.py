@@ -1,14 +1,17 @@
 """Sites from `roadstead init`, with each machine in a network namespace. Needs the namespaces of `run`."""
 
 import contextlib
-import json
 import os
 import shutil
+import signal
 import subprocess
 from pathlib import Path
 
-from kit.processes import BINARY, Daemon, execute
-from kit.waiting import wait_for
+from kit.clusters import Cluster
+from kit.nodes import Node
+from kit.processes import BINARY, execute
+from kit.servers import Server
+from kit.waiting import DEADLINE
 
 SHARED_NAME = "registry.example.com"
 # crane would also try plain HTTP on a private address, so this range is one for documentation.
@@ -59,7 +62,7 @@ class Network:
         def routes(verb):
             for site, other in ((east, west), (west, east)):
                 for node in site.nodes:
-                    execute("ip", "-n", node, "route", verb, "blackhole", self._addresses[other.host])
+                    execute("ip", "-n", node.name, "route", verb, "blackhole", self._addresses[other.host])
 
         routes("add")
         yield
@@ -73,66 +76,58 @@ class Network:
         hosts.replace("/etc/hosts")
 
 
-class Site:
+class Machine(Server):
+    ready_timeout, max_delay, has_own_session = DEADLINE, 0.3, False
+    inherited = {"PATH": os.environ["PATH"]}
+
+
+class Member(Machine, Node):
+    def __init__(self, site, host):
+        log = site.setup.with_name(f"{host}.log")
+        super().__init__(site.setup.parent, name=host, log=log, config=CONFIG, address=f"{host}:5000", admin="127.0.0.1:5055")
+        self.debug = f"{host}:5002"
+        # `ip netns exec` keeps these mounts private.
+        mounts = f"mount --bind {site.setup}/nodes/{host} {CONFIG.parent}; mount --bind {site.disks}/{host} {DATA}"
+        self.prefix = ["ip", "netns", "exec", host, "sh", "-ec", f'{mounts}; exec "$@"', "sh"]
+
+
+class Site(Cluster):
     """Three nodes that share a directory, behind HAProxy."""
 
     def __init__(self, cleanup, network, directory, name):
-        self.name = name
-        self.host = f"{name}.example.com"
-        self.setup = directory / name
-        self.nodes = [f"{name}{number}.example.com" for number in (1, 2, 3)]
-        self._disks = directory / f"{name}-disks"
-        self._processes = {}
+        self.host, self.setup, self.disks = f"{name}.example.com", directory / name, directory / f"{name}-disks"
+        hosts = [f"{name}{number}.example.com" for number in (1, 2, 3)]
+        super().__init__(name, [Member(self, host) for host in hosts])
+        haproxy = ("ip", "netns", "exec", self.host, "haproxy", "-db", "-f", self.setup / "haproxy/haproxy.cfg")
+        self._proxy = Machine(self.host, directory, haproxy, self.host, directory / f"{self.host}.log")
+        self._machines = (*self.nodes, self._proxy)
+        for machine in self._machines:
+            machine.ca = directory / "east/ca/https-ca.pem"
         proxy = network.add(name, self.host)
-        for node in self.nodes:
-            network.add(name, node)
+        for host in hosts:
+            network.add(name, host)
         cleanup(self.kill)
         execute(
-            BINARY, "init", self.setup, f"--host={self.host}", f"--proxy={proxy}", f"--node={','.join(self.nodes)}",
-            f"--shared-directory={self._disks}/store", f"--data-dir={DATA}",
+            BINARY, "init", self.setup, f"--host={self.host}", f"--proxy={proxy}", f"--node={','.join(hosts)}",
+            f"--shared-directory={self.disks}/store", f"--data-dir={DATA}",
         )
-
-    def _on(self, node):
-        """The prefix of a command that runs on a node. `ip netns exec` keeps the mounts private."""
-        mounts = f"mount --bind {self.setup}/nodes/{node} {CONFIG.parent}; mount --bind {self._disks}/{node} {DATA}"
-        return ["ip", "netns", "exec", node, "sh", "-ec", f'{mounts}; exec "$@"', "sh"]
-
-    def _spawn(self, host, *command):
-        self._processes[host] = Daemon(command, self.setup.with_name(f"{host}.log"), env={"PATH": os.environ["PATH"]})
 
     def start(self):
         """Starts the machines that are down."""
-        for directory in (CONFIG.parent, DATA, *(self._disks / name for name in ("store", *self.nodes))):
+        for directory in (CONFIG.parent, DATA, self.disks / "store", *(self.disks / node.name for node in self.nodes)):
             directory.mkdir(parents=True, exist_ok=True)
-        for node in self.nodes:
-            if node not in self._processes:
-                self._spawn(node, *self._on(node), BINARY, "serve", CONFIG)
-        for node in self.nodes:
-            self._wait_for(f"{node}:5000")
-        if self.host not in self._processes:
-            self._spawn(self.host, "ip", "netns", "exec", self.host, "haproxy", "-db", "-f", self.setup / "haproxy/haproxy.cfg")
-        self._wait_for(self.host)
+        super().start()
+        if not self._proxy.is_started:
+            self._proxy.serve()
+        self._proxy.wait_until_ready()
 
-    def members(self):
-        variables = {"PATH": os.environ["PATH"], "HOME": self._disks}
-        command = (BINARY, "cluster", "status", "--output=json", "--address=127.0.0.1:5055")
-        return json.loads(execute(*self._on(self.nodes[0]), *command, env=variables).stdout)["members"]
-
-    def leader(self):
-        (address,) = (it["address"] for it in self.members() if it["status"] and it["status"]["role"] == "leader")
-        return address.partition(":")[0]
-
-    def _wait_for(self, address):
-        request = ("curl", "-fsS", "--noproxy", "*", "--cacert", self.setup.with_name("east") / "ca/https-ca.pem", f"https://{address}/readyz")
-        wait_for(f"{address} is ready", lambda: execute(*request))
-
-    def kill(self, *hosts):
-        """Kills some machines, or all."""
-        processes = [self._processes.pop(host) for host in hosts or list(self._processes)]
-        for process in processes:
-            process.kill()
-        for process in processes:
-            process.end()
+    def kill(self):
+        """Kills all machines at the same time."""
+        machines = [machine for machine in self._machines if machine.is_started]
+        for machine in machines:
+            machine.send_signal(signal.SIGKILL)
+        for machine in machines:
+            machine.end()
 
     def erase(self):
-        shutil.rmtree(self._disks)
+        shutil.rmtree(self.disks)

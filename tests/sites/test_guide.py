@@ -253,7 +253,7 @@ class Guide(unittest.TestCase):
                 before, promotion = set(pushed), pool.submit(self.promote, promoted)
                 # Each round meets another step of the promotion.
                 time.sleep(0.3 + 0.3 * number)
-                victim.kill(leader)
+                leader.end()
                 promotion.result()
             victim.start()
             self.assertEqual(self.roles(promoted), {promoted.name: "primary", primary.name: "follower"})
@@ -277,7 +277,7 @@ class Guide(unittest.TestCase):
         self.follow("Check the pair")
 
         def entries():
-            return sum(max(it["status"]["last_applied_index"] for it in site.members()) for site in (self.east, self.west))
+            return sum(max(it["status"]["last_applied_index"] for it in site.status()["members"]) for site in (self.east, self.west))
 
         before = entries()
         time.sleep(IDLE_SECONDS)

@@ -63,7 +63,7 @@ class Client:
         connection = self._connections.pop(address, None)
         if connection and (not connection.sock or select.select([connection.sock], [], [], 0)[0]):
             connection.close()
-        connection = connection or http.client.HTTPConnection(*address, timeout=TIMEOUT)
+        connection = connection or http.client.HTTPConnection(address, timeout=TIMEOUT)
         try:
             connection.request(method, path, body, {"Accept": f"{MANIFEST}, {INDEX}", **(headers or {})})
             response = connection.getresponse()

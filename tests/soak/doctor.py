@@ -3,7 +3,7 @@
 import json
 
 from failure import Failure, until
-from servers import PROBLEMS_FOUND, UNREACHABLE, text
+from servers import PROBLEMS_FOUND, UNREACHABLE
 
 # These describe how the test configures its sites.
 CONFIGURED = {
@@ -23,7 +23,7 @@ def wait_for(site, what, accepts):
     def probe(node):
         nonlocal faults
         node.must_run()
-        result = site.run("doctor", "--output=json", "--address", text(node.admin), allow=(PROBLEMS_FOUND, UNREACHABLE))
+        result = site.run("doctor", "--output=json", "--address", node.admin, allow=(PROBLEMS_FOUND, UNREACHABLE))
         if result.returncode == UNREACHABLE:
             return False
         faults = [it for it in json.loads(result.stdout)["conditions"] if it["name"] not in CONFIGURED]

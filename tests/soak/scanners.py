@@ -9,7 +9,7 @@ from pathlib import Path
 
 from failure import require
 from images import BASE_LAYERS, Image, sha256
-from servers import ISOLATED, Process, Site
+from servers import Process, Site
 from world import World
 
 SECRET_FILE = "scanner.secret"
@@ -150,16 +150,16 @@ class Worker(Process):
         super().__init__(world, f"scanner-{site.name}-{database.directory.name}")
         self.database, self._world, self._site = database, world, site
 
-    def start(self) -> None:
+    def serve(self) -> None:
         directory = self._world.directory
         if not (program := directory / "scanner").exists():
             program.write_text(PROGRAM)
             program.chmod(0o755)
         options = ["--registry", self._site.front.url, "--secret-file", directory / SECRET_FILE, "--program", program]
         options += ["--scanner", self.database.scanner]
-        environment = {**ISOLATED, "TMPDIR": str(directory), "DATABASE": str(self.database.directory)}
+        variables = {"TMPDIR": str(directory), "DATABASE": str(self.database.directory)}
         command = [self._world.binary, "scanner", "--offline", "--lease=4s", *options]
-        self.launch(command, env=environment)
+        self.launch(command, variables)
 
     def has_logged(self, message: str) -> bool:
         self.must_run()
@@ -171,7 +171,7 @@ def working(world: World, site: Site, database: Database, may_pause: bool = Fals
     """Runs a worker for the duration of the block."""
     world.log(f"  {site.name} scans with {database}")
     worker = Worker(world, site, database)
-    worker.start()
+    worker.serve()
     yield worker
     has_paused = worker.has_logged("fails on a test image")
     require(may_pause or not has_paused, f"{worker.name} has paused, although its scanner works")

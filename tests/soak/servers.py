@@ -1,19 +1,19 @@
 """The processes under test: Roadstead sites and Distribution."""
 
 import contextlib
+import copy
 import json
 import os
 import re
 import shutil
-import signal
 import subprocess
 from collections import defaultdict
 from pathlib import Path
 
-from client import Client
+from client import TIMEOUT, Client
 from failure import DEADLINE, Failure, require, until
-from kit.probes import LEADS
-from kit.processes import execute
+from kit import nodes
+from kit.clusters import Cluster
 from kit.servers import Server
 from kit.sockets import peer_inode
 from relay import Relay
@@ -32,37 +32,28 @@ NOT_FOUND, UNREACHABLE, REFUSED, PROBLEMS_FOUND = 5, 6, 7, 8
 
 
 class Process(Server):
-    def __init__(self, world, name):
-        super().__init__(name, world.directory / f"{name}.log")
-        self.address = world.new_address()
-        self.config = world.directory / f"{name}.yml"
+    timeout, ready_timeout, max_delay, has_own_session = TIMEOUT, DEADLINE, 1, False
+    inherited = ISOLATED
+
+    def __init__(self, world, name, command=()):
+        super().__init__(name, world.directory, command, text(world.new_address()), world.directory / f"{name}.log")
         world.processes.append(self)
 
-    def configure(self, config):
-        self.config.write_text(json.dumps(config, indent=2))
 
-    def spawn(self, program, config, environment):
-        self.configure(config)
-        self.launch([program, "serve", self.config], env=environment)
-
-
-class Registry:
+class Registry(Cluster):
     """Processes that serve the same content."""
 
     has_referrers_api = False
+    max_delay = 1
 
     def __init__(self, world, name, nodes, authorization=None):
-        self.name = name
-        self.nodes = nodes
+        super().__init__(name, nodes)
         self._avoided = None
         self.client = Client(name, self.addresses, authorization)
         # Other registries connect through this.
-        self.front = Relay(world.new_address(), self.addresses)
+        self.front = Relay(world.new_address(), lambda: map(split, self.addresses()))
         # The digests that have been pulled and compared, by repository.
         self.verified = defaultdict(set)
-
-    def running(self):
-        return [node for node in self.nodes if node.is_started and not node.is_paused]
 
     def addresses(self):
         return [node.address for node in self.running() if node is not self._avoided]
@@ -76,39 +67,48 @@ class Registry:
         finally:
             self._avoided = None
 
-    def stop(self, number=signal.SIGTERM):
-        for node in self.nodes:
-            node.end(number)
-
 
 class Distribution(Registry):
     def __init__(self, world, name, storage):
-        super().__init__(world, name, [Process(world, name)])
-        self._storage = {**storage, "delete": {"enabled": True}, "redirect": {"disable": True}}
-
-    def start(self):
-        (node,) = self.nodes
-        config = {
-            "version": "0.1",
-            "log": {"level": "warn"},
-            "http": {"addr": text(node.address)},
-            "storage": self._storage,
-        }
-        node.spawn(os.environ.get("DISTRIBUTION") or "docker-registry", config, ISOLATED)
-        node.wait_until_ready(lambda: self.client.send(node.address, "GET", "/v2/").ok)
+        config = world.directory / f"{name}.yml"
+        node = Process(world, name, [os.environ.get("DISTRIBUTION") or "docker-registry", "serve", config])
+        node.config, node.ready_path = config, "/v2/"
+        storage = {**storage, "delete": {"enabled": True}, "redirect": {"disable": True}}
+        sections = {"version": "0.1", "log": {"level": "warn"}, "http": {"addr": node.address}, "storage": storage}
+        config.write_text(json.dumps(sections, indent=2))
+        super().__init__(world, name, [node])
 
 
-class Node(Process):
-    def __init__(self, world, name):
-        super().__init__(world, name)
-        self.admin, self.remote, self.peer, self.debug = (world.new_address() for _ in range(4))
-        self.datadir = world.directory / name
-        self.slow_fsync_file = world.directory / f"{name}.slow-fsync"
-        # With a relay, peers still connect to `peer`, but the node listens elsewhere.
-        self.peer_listener, self.peer_relay = self.peer, None
+class Node(nodes.Node):
+    """Takes its configuration and its environment from the site at each start."""
+
+    timeout, ready_timeout, max_delay, has_own_session = TIMEOUT, DEADLINE, 1, False
+    command_timeout = DEADLINE
+
+    def __init__(self, world, site, name):
+        home, log = world.directory / name, world.directory / f"{name}.log"
+        super().__init__(home, binary=world.binary, name=name, log=log, new_address=lambda: text(world.new_address()))
+        self.export_metrics()
+        self.cluster.update(proposaltimeout="4s", drain={"notice": "0s", "timeout": "2s"})
+        self.remote, self.peer_relay, self._site = text(world.new_address()), None, site
+        self.slow_fsync_file = home / "slow-fsync"
+        if "sickness" in world.features:
+            self.variables = {"LD_PRELOAD": world.slow_fsync_library(), "SLOW_FSYNC_FILE": self.slow_fsync_file}
+        world.processes.append(self)
+
+    @property
+    def inherited(self):
+        return self._site.environment
+
+    def configuration(self):
+        return self._site.settings(self)
+
+    def is_leader(self):
+        return not self._site.is_cluster or super().is_leader()
 
     def relay_peers(self, address):
-        self.peer_listener, self.peer_relay = address, Relay(self.peer, lambda: [address])
+        """Peers still connect to `peer`, but the node listens at `address`."""
+        self.cluster["listen"], self.peer_relay = text(address), Relay(split(self.peer), lambda: [address])
 
     def has_connection(self, connection):
         """Whether this node has the other end of a local TCP connection."""
@@ -133,13 +133,17 @@ class Site(Registry):
     has_referrers_api = True
 
     def __init__(self, world, name, size):
-        nodes = [Node(world, f"{name}{number + 1}") for number in range(size)]
-        super().__init__(world, name, nodes, world.authorization)
+        members = [Node(world, self, f"{name}{number + 1}") for number in range(size)]
+        super().__init__(world, name, members, world.authorization)
         self.is_cluster = size > 1
-        # Only where it is needed, because a relay hides the refused connections that start an early election.
-        if self.is_cluster and "sickness" in world.features:
-            for node in nodes:
-                node.relay_peers(world.new_address())
+        if self.is_cluster:
+            # Local reads may be stale, as documented, and could not be told from wrong ones.
+            self.join(heartbeat="400ms", election={"min": "1200ms", "max": "2s"}, reads={"local_after": "10m"})
+            for node in self.nodes:
+                node.cluster["advertise"] = node.peer
+                # Only where it is needed, because a relay hides the refused connections that start an early election.
+                if "sickness" in world.features:
+                    node.relay_peers(world.new_address())
         # The directories of the bucket that are its store and, during a move, `storage.next`.
         self.root, self.next_root = name, None
         self.store = Relay(world.new_address(), lambda: [world.bucket.address])
@@ -148,72 +152,21 @@ class Site(Registry):
         self._world = world
 
     def settings(self, node):
-        config = self._world.settings(self)
-        config["http"] = {
-            "addr": text(node.address),
-            "debug": {"addr": text(node.debug), "prometheus": {"enabled": True}},
-        }
-        config["cluster"] = {
-            "admin": {"addr": text(node.admin)},
-            "proposaltimeout": "4s",
-            "drain": {"notice": "0s", "timeout": "2s"},
-        }
+        config = {**self._world.settings(self), "http": copy.deepcopy(node.http), "cluster": copy.deepcopy(node.cluster)}
         if self._world.has_remote_admin:
-            files = self._world.certificates() / node.remote[0]
+            files = self._world.certificates() / split(node.remote)[0]
             tls = {"certificate": f"{files}.pem", "key": f"{files}.key"}
-            config["cluster"]["admin"].update(listen=text(node.remote), tls=tls)
-        if self.is_cluster:
-            config["cluster"].update(
-                datadir=str(node.datadir),
-                listen=text(node.peer_listener),
-                advertise=text(node.peer),
-                members=[text(member.peer) for member in self.nodes],
-                heartbeat="400ms",
-                election={"min": "1200ms", "max": "2s"},
-                # Local reads may be stale, as documented, and could not be told from wrong ones.
-                reads={"local_after": "10m"},
-            )
+            config["cluster"]["admin"].update(listen=node.remote, tls=tls)
         return config
 
-    def spawn(self, node, **variables):
-        if "sickness" in self._world.features:
-            variables.update(LD_PRELOAD=self._world.slow_fsync_library(), SLOW_FSYNC_FILE=node.slow_fsync_file)
-        node.spawn(self._world.binary, self.settings(node), {**self.environment, **variables})
-
-    def start(self):
-        """Starts the nodes that are stopped, and waits until all are ready."""
-        for node in self.nodes:
-            if not node.is_started:
-                self.spawn(node)
-        for node in self.nodes:
-            node.wait_until_ready(lambda node=node: self.is_ready(node))
-
-    def is_ready(self, node):
-        return self.client.send(node.address, "GET", "/readyz").ok
-
-    def form(self):
-        """Starts the nodes, and waits until all of them vote."""
-        self.start()
-        if self.is_cluster:
-            until(
-                f"{self.name} has all voters",
-                lambda: sum(it["is_voter"] for it in self.status()["members"]) == len(self.nodes),
-            )
-
-    def restart(self):
-        """Restarts the nodes one at a time, with the current settings."""
-        for node in self.nodes:
-            node.end(signal.SIGTERM)
-            self.start()
-
     def run(self, *arguments, allow=(), stdin="", **variables):
-        """Runs a command. An exit code other than 0 and those in `allow` fails the seed."""
-        command = [self._world.binary, *map(str, arguments)]
+        """Runs a command without an address, and logs it. An exit code other than 0 and those in `allow` fails the seed."""
+        command, environment = " ".join(map(str, arguments)), {**self.environment, **variables}
         try:
-            result = execute(*command, statuses=None, stdin=stdin, env={**self.environment, **variables})
+            result = self.nodes[0].run(*arguments, status=None, stdin=stdin, env=environment)
         except subprocess.TimeoutExpired:
-            raise Failure(f"{self.name}: `{' '.join(command[1:])}` timed out after {DEADLINE} s") from None
-        summary = f"`{' '.join(command[1:])}` exited with {result.returncode}"
+            raise Failure(f"{self.name}: `{command}` timed out after {DEADLINE} s") from None
+        summary = f"`{command}` exited with {result.returncode}"
         with open(self._world.directory / "commands.log", "a") as log:
             print(f"{self._world.clock()} {self.name}: {summary}\n{result.output}", file=log)
         require(result.returncode in (0, *allow), f"{self.name}: {summary}: {result.output[-600:]}")
@@ -224,7 +177,7 @@ class Site(Registry):
 
         def attempt():
             node = self.leader()
-            result = self.run(*arguments, "--address", text(node.admin), allow=range(1, 9))
+            result = self.run(*arguments, "--address", node.admin, allow=range(1, 9))
             is_transient = result.returncode == UNREACHABLE or (result.returncode and "leader" in result.stderr)
             # A node without a data directory verifies the store in the background after each start.
             is_verifying = result.returncode == REFUSED and "`roadstead verify`" in result.stderr
@@ -244,23 +197,13 @@ class Site(Registry):
         """Runs a command against one node, repeats it while the site is unavailable, and returns its exit code."""
 
         def attempt() -> subprocess.CompletedProcess[str] | None:
-            result = self.run(*arguments, "--address", text(node.admin), allow=(UNREACHABLE, *allow))
+            result = self.run(*arguments, "--address", node.admin, allow=(UNREACHABLE, *allow))
             return None if result.returncode == UNREACHABLE else result
 
         return until(f"{node.name} accepts `{' '.join(map(str, arguments))}`", attempt).returncode
 
     def status(self):
         return self.json("cluster", "status")
-
-    def leader(self):
-        def find():
-            for node in self.running():
-                node.must_run()
-                if not self.is_cluster or LEADS.encode() in self.client.send(node.debug, "GET", "/metrics").body:
-                    return node
-            return None
-
-        return until(f"{self.name} has a leader", find)
 
     def verify(self):
         """Runs `verify`, and returns the kinds of damage that it counted. Orphans are not damage."""
@@ -283,3 +226,8 @@ class Site(Registry):
 
 def text(address):
     return "{}:{}".format(*address)
+
+
+def split(address):
+    host, _, port = address.partition(":")
+    return host, int(port)

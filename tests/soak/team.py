@@ -6,7 +6,7 @@ import json
 import credentials
 from credentials import basic
 from failure import require, until
-from servers import NOT_FOUND, UNREACHABLE, text
+from servers import NOT_FOUND, UNREACHABLE
 from world import CREATOR
 
 ALLOWED, FORBIDDEN, UNKNOWN = (200,), (403,), (401, 429)
@@ -31,7 +31,7 @@ class Team:
 
     def log_in(self):
         self.apply_as_administrator({**self.user, "disabled": False})
-        url = f"http://{text(self.rng.choice(self.site.running()).admin)}"
+        url = f"http://{self.rng.choice(self.site.running()).admin}"
         login = ["login", url, "--username", CREATOR, "--password-stdin", "--name", CREATOR]
         until(
             f"{CREATOR} logs in to {url}",

@@ -183,7 +183,7 @@ class World:
             self.legacy.start()
         for site in self.sites:
             for node in site.nodes:
-                site.spawn(node)
+                node.serve()
         for site in self.sites:
             site.form()
         for site in self.sites:

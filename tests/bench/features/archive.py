@@ -1,28 +1,25 @@
 """The cost of the metadata archive, and the time to restore from it."""
 
-import json
 import shutil
 import statistics
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
-from admin import Admin
 from features.trash import timed
 from gotools import Problem
 from scale import scaled
-from servers import ran, roadstead, running
+from servers import running
 from wire import MANIFEST, Batches, Connection, Image, manifest, request
 
 CLIENTS = 8
 ROUNDS = 5
-ADMIN = "cluster: {admin: {addr: '127.0.0.1:0'}}\n"
 MODES = {"disabled": "enabled: false", "asynchronous": "enabled: true", "synchronous": "synchronous: true"}
 
 
 def push_rate(directory, mode):
     images = [Image(f"image-{number}") for number in range(scaled(1500))]
-    with running("roadstead", directory, settings=f"{ADMIN}archive: {{{MODES[mode]}}}\n") as server:
+    with running("roadstead", directory, settings=f"archive: {{{MODES[mode]}}}\n") as server:
 
         def push(client):
             with Connection(server.port) as connection:
@@ -57,18 +54,18 @@ def image_pushes(count):
 def recovery(report, directory):
     """Each image has its own repository and blob, on the filesystem driver. After a clean shutdown, the restore's
     time runs from `cluster restore --from-store`, which checks every blob, to the first pull. `verify` follows."""
-    count, directory, admin = scaled(150_000), directory / "recovery", Admin()
-    with running("roadstead", directory, settings=admin.settings) as server, closing(Batches(server.port, 128)) as batches:
+    count, directory = scaled(150_000), directory / "recovery"
+    with running("roadstead", directory) as server, closing(Batches(server.port, 128)) as batches:
         batches.send(image_pushes(count))
     shutil.rmtree(directory / "data/roadstead/metadata")
     started = time.monotonic()
-    result = ran([roadstead(), "cluster", "restore", "--from-store", "--config", directory / "config", "--output=json"])
-    with running("roadstead", directory, settings=admin.settings) as server, Connection(server.port) as connection:
+    result = server.json("cluster", "restore", "--from-store", "--config", server.config)
+    with running("roadstead", directory) as server, Connection(server.port) as connection:
         connection.ask(request("GET", f"/v2/bench/app{count - 1}/manifests/v1"), expect=200)
         restored = time.monotonic() - started
-        _, verified = timed(admin.run, "verify")
+        _, verified = timed(server.run, "verify")
         memory = server.memory("VmHWM")
-    if json.loads(result)["blobs"] != count:
+    if result["blobs"] != count:
         raise Problem(f"the restore is incomplete: {result}")
     report.row_at_most(f"seconds to restore {count:,} repositories from the archive", restored, "{:.1f}", 60)
     report.row_at_most(f"seconds to verify {count:,} repositories", verified, "{:.1f}", 10)

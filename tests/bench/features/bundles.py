@@ -16,7 +16,7 @@ from layers import MIB, REPOSITORY, Layer
 from managed import managed
 from peak import peak_bytes
 from scale import SCALE
-from servers import program, roadstead
+from servers import program
 from wire import Connection, request
 
 NAME = REPOSITORY.removeprefix("/v2/")
@@ -43,7 +43,7 @@ def measured(*command):
 
 
 def bundle(site, *arguments):
-    return measured(roadstead(), "bundle", *arguments, "--address", f"127.0.0.1:{site.ports[0][3]}")
+    return measured(*site.nodes[0].command_line("bundle", *arguments, "--address", site.nodes[0].admin))
 
 
 def skopeo(source, target):
@@ -52,7 +52,7 @@ def skopeo(source, target):
 
 
 def remote(site):
-    return f"docker://127.0.0.1:{site.ports[0][0]}/{NAME}:1"
+    return f"docker://127.0.0.1:{site.nodes[0].port}/{NAME}:1"
 
 
 def registry(directory, name):
@@ -67,7 +67,7 @@ def push(site, tag, old, sizes):
     config = content.to_json({"architecture": "amd64", "os": "linux", "config": {"Labels": {"tag": tag}}})
     layers = [{"mediaType": content.LAYER, "digest": layer.digest, "size": layer.size} for layer in [*old, *new]]
     body = json.dumps(manifest_of(descriptor(content.CONFIG, config), layers)).encode()
-    with Connection(site.ports[0][0]) as connection:
+    with Connection(site.nodes[0].port) as connection:
         upload = f"{REPOSITORY}/blobs/uploads/?digest={content.sha256(config)}"
         connection.ask(request("POST", upload, config, "application/octet-stream"), config, 201)
         connection.ask(request("PUT", f"{REPOSITORY}/manifests/{tag}", body, content.MANIFEST), body, 201)
@@ -109,7 +109,7 @@ def increment(report, directory):
             push(sender, f"old-{number}", base, [1])
         bundle(sender, "create", NAME, "-o", first)
         bundle(receiver, "import", first)
-        inventory.write_text(receiver.command("bundle", "inventory"))
+        inventory.write_text(receiver.leader().run("bundle", "inventory").stdout)
         new = sum(push(sender, f"new-{number}", base, [mib(10)])[0].size for number in range(NEW_IMAGES))
         for option, known in (("--without", inventory), ("--since", first)):
             path = directory / f"increment{option}.tar"

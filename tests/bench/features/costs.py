@@ -23,7 +23,7 @@ from managed import Client, Managed, Settings, managed, users
 from parts import GIB, MIB, PEER, Rounds, hashing, settled, wrk
 from report import Report
 from scale import SCALE, scaled
-from servers import Server, all_running, apart, program, ran, say
+from servers import Measured, all_running, apart, program, ran, say
 from wire import Connection, Image, digest_of, request
 
 ROUNDS = 3 if SCALE >= 1 else 1
@@ -47,7 +47,7 @@ def on_minio(directory: Path, is_encrypted: bool = False, **settings: Settings) 
         shutil.rmtree(directory, ignore_errors=True)
 
 
-def cpu_per_gib(server: Server, size: int, work: Callable[..., object], *arguments: object) -> float:
+def cpu_per_gib(server: Measured, size: int, work: Callable[..., object], *arguments: object) -> float:
     """Includes what the server does after its response, until it uses less than 5% of a core."""
     before = server.cpu()
     work(*arguments)
@@ -85,7 +85,7 @@ def follower(report: Report, directory: Path) -> None:
         guarded.apply(project("bench"))
         for _ in range(5 if SCALE >= 1 else 1):
             for nodes in (single, plain, guarded):
-                server = nodes.nodes[(nodes.leader() + 1) % len(nodes.nodes)]
+                server = nodes.nodes[(nodes.nodes.index(nodes.leader()) + 1) % len(nodes.nodes)]
                 bearer = token(server, credentials.BASIC) if nodes is guarded else None
                 before = nodes.cpu()
                 _, count = wrk(f"http://127.0.0.1:{server.port}/v2/bench/app/manifests/v1", authorization=bearer)
@@ -140,11 +140,11 @@ def first_pull(report: Report, directory: Path) -> None:
             report.at_most(f"{what}, time relative to the fastest peer", times["roadstead"] / min(times[PEER], times["zot"]), 1)
 
 
-def push_with_curl(server: encrypted.TlsServer, version: str, file: Path, digest: str) -> None:
+def push_with_curl(server: Measured, version: str, file: Path, digest: str) -> None:
     origin = f"https://127.0.0.1:{server.port}"
 
     def send(method: str, url: str, *options: object) -> str:
-        command = [program("curl"), "-fsS", "--noproxy", "*", "--cacert", server.certificate, f"--http{version}"]
+        command = [program("curl"), "-fsS", "--noproxy", "*", "--cacert", server.ca, f"--http{version}"]
         command += ["--tls13-ciphers", "TLS_AES_128_GCM_SHA256", "-H", "Content-Type: application/octet-stream"]
         used, location = ran([*command, "-X", method, *options, "-w", "%{http_version} %header{location}", url]).split()
         if used != version:
@@ -163,7 +163,7 @@ def http2(report: Report, directory: Path) -> None:
     pushes: dict[str, list[float]] = {version: [] for version in versions}
     with contextlib.ExitStack() as stack:
         stack.callback(shutil.rmtree, root, ignore_errors=True)
-        server, file = encrypted.TlsServer("roadstead", root), root / "layer"
+        server, file = encrypted.tls_server("roadstead", root), root / "layer"
         stack.callback(server.stop)
 
         def new_file(mib: int) -> str:

@@ -5,7 +5,6 @@ import secrets
 import statistics
 import time
 
-from admin import Admin
 from features.policies import REPOSITORY, ROUNDS, apply, get_rate, signature_of
 from features.scanning import report_of, work
 from servers import running
@@ -30,9 +29,9 @@ def gate(report, directory):
     """Five alternating rounds of wrk on one node, without a policy and with a signature rule, a vulnerability rule, a
     minimum age and 1,000 blocked digests. The image is signed, and has 150 findings that the rule allows.
     """
-    admin, image, secret = Admin(), Image("signed"), secrets.token_hex(32)
+    image, secret = Image("signed"), secrets.token_hex(32)
     (directory / "scanner.secret").write_text(secret)
-    lines = admin.settings + f"scanning:\n  secretfile: {directory / 'scanner.secret'}\n"
+    lines = f"scanning:\n  secretfile: {directory / 'scanner.secret'}\n"
     scanned = json.loads(report_of(digest_of(image.manifest)))["Results"][0]["Vulnerabilities"]
     findings = [it["VulnerabilityID"] for it in scanned]
     paths = {"manifest": "manifests/signed", "blob": f"blobs/{image.layer_digest}"}
@@ -44,10 +43,10 @@ def gate(report, directory):
             connection.push_image(REPOSITORY, *signature_of(image, directory))
             # The image must reach the minimum age.
             time.sleep(1)
-            apply(admin, directory, every_check(findings[1:]))
+            apply(server, directory, every_check(findings[1:]))
             connection.ask(request("GET", f"/v2/{REPOSITORY}/manifests/signed"), expect=403)
         for is_on in (False, True) * ROUNDS:
-            apply(admin, directory, every_check(findings) if is_on else "{}")
+            apply(server, directory, every_check(findings) if is_on else "{}")
             for what, path in paths.items():
                 rates[what, is_on].append(get_rate(server.port, path))
     for what in paths:

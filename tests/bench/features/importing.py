@@ -1,14 +1,12 @@
 """Importing a Distribution tree in place."""
 
-import json
 import os
 import tempfile
 import time
 
-from admin import Admin
 from gotools import Problem
 from scale import scaled
-from servers import distribution, ran, running
+from servers import distribution, prepared, ran
 from wire import Image
 
 
@@ -53,11 +51,11 @@ def write_tree(directory, count, distinct, per_repository):
 
 def timed_import(directory, tree, count):
     """Seconds for `roadstead import`, and the node's peak resident MB."""
-    admin = Admin()
-    settings = admin.settings + f"  datadir: {directory}/metadata\n"
-    with running("roadstead", directory, settings=settings, driver=driver(tree)) as server:
+    server = prepared("roadstead", directory, driver=driver(tree))
+    server.use_datadir()
+    with server:
         started = time.monotonic()
-        result = json.loads(admin.run("import", "--output", "json"))["report"]
+        result = server.json("import")["report"]
         seconds = time.monotonic() - started
         if (result["manifests"], result["tags"], result["links"]) != (count, count, 2 * count):
             raise Problem(f"the import is incomplete: {result}")

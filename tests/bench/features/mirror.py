@@ -9,7 +9,6 @@ import shutil
 import statistics
 import time
 
-from admin import Admin
 from gotools import Problem
 from link import Link
 from parts import PEER, Rounds, renew_memory
@@ -25,10 +24,8 @@ CACHES = ("roadstead", PEER)
 
 @contextlib.contextmanager
 def node(directory, **sections):
-    admin = Admin()
-    settings = admin.settings + "".join(f"{name}: {json.dumps(value)}\n" for name, value in sections.items())
+    settings = "".join(f"{name}: {json.dumps(value)}\n" for name, value in sections.items())
     with running("roadstead", directory, settings=settings) as server:
-        server.admin, server.url = admin, f"http://127.0.0.1:{server.port}"
         yield server
     shutil.rmtree(directory)
 
@@ -76,8 +73,7 @@ def cached(report, directory):
 
 @contextlib.contextmanager
 def empty_cache(name, directory, url):
-    admin = Admin().settings if name == "roadstead" else ""
-    with running(name, directory, settings=f"{admin}proxy:\n  remoteurl: {url}\n") as server:
+    with running(name, directory, settings=f"proxy:\n  remoteurl: {url}\n") as server:
         yield server
     shutil.rmtree(directory)
 

@@ -8,7 +8,6 @@ import time
 from pathlib import Path
 
 import condatools
-from admin import Admin
 from gotools import Problem
 from scale import scaled
 from servers import ran, running
@@ -58,15 +57,15 @@ def fill(port, count, size):
 def move(directory, count, size, with_rclone):
     """Returns the seconds of the move and of rclone, and the node's peak memory during the move."""
     directory.mkdir()
-    admin, old = Admin(), directory / "old"
+    old = directory / "old"
     with minio(directory / "minio") as (bucket, remote):
         driver = f"  filesystem: {json.dumps({'rootdirectory': str(old)})}\n  next: {json.dumps(bucket)}"
-        with running("roadstead", directory / "node", settings=admin.settings, driver=driver) as server:
+        with running("roadstead", directory / "node", driver=driver) as server:
             fill(server.port, count, size)
         # A new process, so that the peak does not include the pushes.
-        with running("roadstead", directory / "node", settings=admin.settings, driver=driver) as server:
+        with running("roadstead", directory / "node", driver=driver) as server:
             started = time.monotonic()
-            status = json.loads(admin.run("store", "move", "start", "--wait", "--output=json"))
+            status = server.json("store", "move", "start", "--wait")
             seconds, memory = time.monotonic() - started, server.memory("VmHWM")
         if status["copied_objects"] != count:
             raise Problem(f"unexpected move: {status}")

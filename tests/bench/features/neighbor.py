@@ -21,6 +21,7 @@ from features.moving import minio
 from features.scanning import COMMON, report_of
 from features.web import INDEX
 from gotools import Problem
+from kit.client import fetched
 from kit.waiting import until
 from managed import Client, Managed, Settings, authorized, managed, users
 from report import Report
@@ -96,8 +97,8 @@ def seed(port: int, count: int) -> None:
 def apply_steps(nodes: Managed) -> Counter[tuple[float, float]]:
     """The steps of all nodes so far, by the bounds of their bucket in milliseconds."""
     steps: Counter[tuple[float, float]] = Counter()
-    for number in nodes.nodes:
-        buckets = sorted((float(bound) * 1000, int(total)) for bound, total in APPLY_BUCKET.findall(nodes.metrics(number)))
+    for node in nodes.nodes:
+        buckets = sorted((float(bound) * 1000, int(total)) for bound, total in APPLY_BUCKET.findall(fetched(node.debug, "/metrics")))
         for (lower, below), (upper, total) in zip([(0.0, 0), *buckets], buckets, strict=False):
             steps[lower, upper] += total - below
     return steps
@@ -108,7 +109,7 @@ class Activities:
 
     def __init__(self, report: Report, nodes: Managed, count: int) -> None:
         self.report, self.nodes, self.count = report, nodes, count
-        self.port = nodes.clients_at()[nodes.leader()]
+        self.port = nodes.leader().port
         self.bystander = bystander.Bystander(nodes.clients_at())
         self.baseline: dict[str, float] = {}
 
@@ -224,10 +225,10 @@ class Activities:
         kept = self.count // 2
         self.nodes.apply(project(PROJECT, USER, policy={"retention": [{"repositories": [REPOSITORY], "keep": {"last": kept}}]}))
         with self.measuring("retention"):
-            self.nodes.command("retention", "run")
-        run = self.nodes.json("trash", "list", REPOSITORY, "--limit=1")["items"][0]["run"]
+            self.nodes.leader().run("retention", "run")
+        run = self.nodes.leader().json("trash", "list", REPOSITORY, "--limit=1")["items"][0]["run"]
         with self.measuring("restore from the trash") as details:
-            restored = self.nodes.json("trash", "restore", f"--run={run}")
+            restored = self.nodes.leader().json("trash", "restore", f"--run={run}")
             details.append(f"{restored['tags']:,} images")
         # Retention also keeps the tags that were pushed at the same time as the last one that it counts.
         if restored["tags"] < self.count - kept - SEEDING_CONNECTIONS:
@@ -235,25 +236,25 @@ class Activities:
 
     def collect(self) -> None:
         series = 'roadstead_gc_collected_total{kind="objects"}'
-        self.nodes.command("gc", "run")
+        self.nodes.leader().run("gc", "run")
         wanted = self.nodes.metric(series) + BLOBS
         with self.measuring(f"collection of {BLOBS:,} blobs"):
-            self.nodes.command("repository", "delete", BLOB_REPOSITORY, "--purge", "--yes")
+            self.nodes.leader().run("repository", "delete", BLOB_REPOSITORY, "--purge", "--yes")
             until("the blobs are collected", lambda: self.nodes.metric(series) >= wanted, TIMEOUT_SECONDS, max_delay=0.25)
 
     def delete_and_expire(self) -> None:
         with self.measuring("deletion of the repository"):
-            self.nodes.command("repository", "delete", REPOSITORY, "--yes")
+            self.nodes.leader().run("repository", "delete", REPOSITORY, "--yes")
         pages = [(OWNER, "/api/v1/trash"), (OWNER, f"/api/v1/trash?repository={REPOSITORY}"), (None, "/api/v1/trash")]
         self.repeat("first pages of the trash", pages)
-        self.nodes.settings["gc"]["trash"] = "1s"
+        self.nodes.sections["gc"]["trash"] = "1s"
         deadline = time.monotonic() + TIMEOUT_SECONDS
         with self.measuring("expiry of the trash"):
             self.nodes.reload()
             while True:
                 time.sleep(0.5)
-                self.nodes.command("gc", "run")
-                if not self.nodes.json("trash", "list", REPOSITORY, "--limit=1")["items"]:
+                self.nodes.leader().run("gc", "run")
+                if not self.nodes.leader().json("trash", "list", REPOSITORY, "--limit=1")["items"]:
                     break
                 if time.monotonic() > deadline:
                     raise Problem(f"the trash did not expire within {TIMEOUT_SECONDS} s")
@@ -288,7 +289,7 @@ def neighbors(report: Report, directory: Path, count: int, size: int, scan_secon
         with managed(directory / "nodes", size, settings) as nodes:
             started = time.monotonic()
             nodes.apply(project(PROJECT, USER), project(OTHER, USER), project(bystander.PROJECT, bystander.USER))
-            seed(nodes.clients_at()[nodes.leader()], count)
+            seed(nodes.leader().port, count)
             nodes.apply(project(OTHER, bystander.USER))
             say(f"pushed {count:,} images in {time.monotonic() - started:.0f} s")
             if not apply_steps(nodes):

@@ -6,7 +6,6 @@ import re
 import statistics
 import time
 
-from admin import Admin
 from gotools import Problem
 from parts import image_round
 from scale import scaled
@@ -24,10 +23,10 @@ signatures: [{repositories: [bench/**], cosign: {keys: [cosign.pub]}}]
 """
 
 
-def apply(admin, directory, document):
+def apply(server, directory, document):
     path = directory / "policy.yml"
     path.write_text(document)
-    admin.run("policy", "apply", path)
+    server.run("policy", "apply", path)
 
 
 def signature_of(image, directory):
@@ -61,13 +60,13 @@ def get_rate(port, path):
 
 def rates(directory, has_policies):
     """Per second on a new node: image pushes, image pulls and manifest pulls."""
-    admin, image = Admin(), Image("signed")
-    with running("roadstead", directory, settings=admin.settings) as server:
+    image = Image("signed")
+    with running("roadstead", directory) as server:
         with Connection(server.port) as connection:
             connection.push_image(REPOSITORY, "signed", image)
             connection.push_image(REPOSITORY, *signature_of(image, directory))
             connection.push_image(REPOSITORY, "unsigned", Image("unsigned"))
-            apply(admin, directory, ALL_POLICIES if has_policies else "{}")
+            apply(server, directory, ALL_POLICIES if has_policies else "{}")
             connection.ask(request("GET", f"/v2/{REPOSITORY}/manifests/unsigned"), expect=403 if has_policies else 200)
         manifests = get_rate(server.port, "manifests/signed")
         blobs = get_rate(server.port, f"blobs/{image.layer_digest}")
@@ -91,13 +90,13 @@ def preview(report, directory):
     """`roadstead retention preview` of one repository with 100,000 tags, of which all but 20 have expired.
     Each tag has its own manifest, and the blobs are shared.
     """
-    admin, image, count = Admin(), Image("base"), scaled(100_000)
+    image, count = Image("base"), scaled(100_000)
 
     def put(number):
         body = manifest(image.config_digest, len(image.config), [(image.layer_digest, len(image.layer))], str(number))
         return 1, request("PUT", f"/v2/{REPOSITORY}/manifests/build-{number}", body, MANIFEST) + body
 
-    with running("roadstead", directory / "retention", settings=admin.settings) as server:
+    with running("roadstead", directory / "retention") as server:
         with Connection(server.port) as connection:
             connection.push_image(REPOSITORY, "build-0", image)
         batches = Batches(server.port, 32)
@@ -106,9 +105,9 @@ def preview(report, directory):
         with Connection(server.port) as connection:
             for number in range(20):
                 connection.push_image(REPOSITORY, f"kept-{number}", Image(str(number)))
-        apply(admin, directory, "retention: [{repositories: [bench/**], keep: {last: 20}}]")
+        apply(server, directory, "retention: [{repositories: [bench/**], keep: {last: 20}}]")
         before, started = server.memory("VmHWM"), time.monotonic()
-        output = admin.run("retention", "preview")
+        output = server.run("retention", "preview").stdout
         seconds, after = time.monotonic() - started, server.memory("VmHWM")
     if output.count("build-") != count - 20:
         raise Problem(f"unexpected preview: {output[-200:]}")

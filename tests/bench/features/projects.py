@@ -6,8 +6,7 @@ import statistics
 import time
 
 import credentials
-from admin import Admin
-from authenticated import GuardedServer, token
+from authenticated import guarded_server, token
 from features.policies import REPOSITORY, ROUNDS
 from parts import wrk
 from scale import scaled
@@ -25,10 +24,8 @@ def start(stack, directory, count):
     """Returns a registry with one image and `count` projects, and the seconds that applying them took."""
     with running("roadstead", directory) as server, Connection(server.port) as connection:
         connection.push_image(REPOSITORY, "v1", Image("manifest"))
-    admin = Admin()
     access = credentials.auth_settings(directory, "htpasswd") + "access:\n  rules: []\n"
-    server = GuardedServer("roadstead", directory, settings=access + admin.settings)
-    stack.callback(server.stop)
+    server = stack.enter_context(guarded_server(directory, access))
     documents = directory / "projects"
     documents.mkdir()
     names = ["bench", *(f"team-{number}" for number in range(1, count))]
@@ -36,7 +33,7 @@ def start(stack, directory, count):
         (documents / f"{first}.json").write_text(json.dumps([project(it) for it in names[first : first + 1000]]))
     started = time.monotonic()
     for file in sorted(documents.iterdir()):
-        admin.run("apply", "-f", file)
+        server.run("apply", "-f", file)
     return server, time.monotonic() - started
 
 

@@ -146,7 +146,7 @@ class Sites:
 
     def wait_for_first_run(self):
         def has_run():
-            (rule,) = json.loads(self.local.admin.run("replication", "status", "--output=json"))["rules"]
+            (rule,) = self.local.json("replication", "status")["rules"]
             return rule["last_success_unix_ms"]
 
         until("the rule has reconciled", has_run, 600)
@@ -166,17 +166,17 @@ def two_sites(directory, direction, product="roadstead", manual=True):
 
 
 def run_rule(sites):
-    sites.local.admin.run("replication", "run", "bench")
+    sites.local.run("replication", "run", "bench")
 
 
 def run_idle_rule(sites):
-    output = sites.local.admin.run("replication", "run", "bench", "--output=json")
+    output = sites.local.run("replication", "run", "bench", "--output=json").stdout
     if any(json.loads(line).get("action") for line in output.splitlines()):
         raise Problem(f"a repeated run found something to do: {output[:1000]}")
 
 
 def check_rule(sites):
-    sites.local.admin.run("replication", "run", "bench", "--check")
+    sites.local.run("replication", "run", "bench", "--check")
 
 
 def cranes(count):
@@ -317,7 +317,7 @@ def large(report, directory):
 
 def bundle(sites, *arguments):
     """Runs a command against the remote site, whose admin port is as distant as its registry."""
-    with distant(int(sites.remote.admin.address.rpartition(":")[2])) as admin:
+    with distant(int(sites.remote.admin.rpartition(":")[2])) as admin:
         ran([roadstead(), "bundle", *arguments, "--registry", sites.relay.url, "--address", f"127.0.0.1:{admin.port}"])
 
 
@@ -358,7 +358,7 @@ def cpu_to_copy_referrers(directory, count):
         send_all(source, (upload(repository, blob) for blob in (b"{}", *documents)))
         send_all(source, (put(repository, digest_of(body), body) for body in bodies))
         before = source.cpu() + target.cpu()
-        source.admin.run("replication", "run", "bench")
+        source.run("replication", "run", "bench")
         seconds = source.cpu() + target.cpu() - before
         with Connection(target.port) as connection:
             for body in bodies:

@@ -2,7 +2,6 @@
 
 import contextlib
 import io
-import json
 import os
 import random
 import secrets
@@ -11,12 +10,11 @@ import tarfile
 from pathlib import Path
 
 import condatools
-from admin import Admin
 from clients import scanners
 from kit.waiting import until
 from link import Link
 from report import Report
-from servers import roadstead, running
+from servers import Roadstead, roadstead, running
 from wire import MANIFEST, Connection, Image, digest_of, manifest, request
 
 IMAGES = 20
@@ -60,7 +58,7 @@ def push(port: int) -> int:
     return IMAGES * len(content)
 
 
-def scan_with_database(admin: Admin, port: int, directory: Path, day: int) -> int:
+def scan_with_database(server: Roadstead, directory: Path, day: int) -> int:
     """Returns the bytes that a worker exchanges with the registry until it has scanned every image."""
     (directory / "db").mkdir(exist_ok=True)
     for name, content in scanners.trivy(f"2026-01-{day:02}T00:00:00Z", (ADVISORY,)).items():
@@ -68,11 +66,11 @@ def scan_with_database(admin: Admin, port: int, directory: Path, day: int) -> in
     built = (1_767_225_600 + (day - 1) * 86_400) * 1000
 
     def is_done() -> bool:
-        status = json.loads(admin.run("vulnerabilities", "status", "--output=json"))
+        status = server.json("vulnerabilities", "status")
         is_current = [it["database_unix_ms"] for it in status["scanners"]] == [built]
         return is_current and (status["scanned"], status["waiting"], status["running"]) == (IMAGES, 0, 0)
 
-    with Link(port) as link, contextlib.ExitStack() as stack:
+    with Link(server.port) as link, contextlib.ExitStack() as stack:
         options = ["--program", condatools.installed("trivy"), "--secret-file", directory / "scanner.secret"]
         command = [roadstead(), "scanner", "--offline", f"--registry=http://127.0.0.1:{link.port}", *options]
         environment = {**os.environ, "TRIVY_CACHE_DIR": str(directory), "TMPDIR": str(directory)}
@@ -87,12 +85,11 @@ def rescans(report: Report, directory: Path) -> None:
     figure is the traffic between the worker and the registry in both directions, as a share of the images' size. It does not
     depend on their number. The findings are invented, and have shorter descriptions than real ones.
     """
-    admin = Admin()
     (directory / "scanner.secret").write_text(secrets.token_hex(32))
-    lines = admin.settings + f"scanning:\n  secretfile: {directory / 'scanner.secret'}\n"
+    lines = f"scanning:\n  secretfile: {directory / 'scanner.secret'}\n"
     with running("roadstead", directory / "rescans", settings=lines) as server:
         size = push(server.port)
-        first, second = (scan_with_database(admin, server.port, directory, day) for day in (1, 2))
+        first, second = (scan_with_database(server, directory, day) for day in (1, 2))
     report.row("percent of the images' bytes that their first scan moves", {"roadstead": 100 * first / size}, "{:.1f}")
     report.row_at_most("percent of the images' bytes that a new database moves", 100 * second / size, "{:.2f}", 1)
 

@@ -11,11 +11,10 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlencode
 
-from admin import Admin
 from features.trash import timed
 from gotools import Problem
 from scale import scaled
-from servers import running, say
+from servers import Roadstead, running, say
 from wire import MANIFEST, Batches, Connection, Image, digest_of, manifest, request
 
 WORKERS = 8
@@ -115,10 +114,10 @@ def fill(port: int, count: int, copy: int = 0) -> list[str]:
     return [f"registry.example.com/{repository}@{digest_of(body)}" for repository, _, body in images]
 
 
-def time_search(admin: Admin, text: str, count: int) -> float:
-    runs = [timed(admin.run, "vulnerabilities", "search", text, "--limit=50", "--output=json") for _ in range(RUNS)]
-    if json.loads(runs[0][0])["total"] != count:
-        raise Problem(f"unexpected search result: {runs[0][0][:300]}")
+def time_search(server: Roadstead, text: str, count: int) -> float:
+    runs = [timed(server.run, "vulnerabilities", "search", text, "--limit=50", "--output=json") for _ in range(RUNS)]
+    if json.loads(runs[0][0].stdout)["total"] != count:
+        raise Problem(f"unexpected search result: {runs[0][0].stdout[:300]}")
     return statistics.median(seconds for _, seconds in runs)
 
 
@@ -135,24 +134,24 @@ def time_overview(port: int, count: int, in_use: int) -> float:
 
 def scan_all(report, directory, count, stores_reports):
     """Pushes and scans images, and returns the bytes by which a backup grew for each. Without reports, it times queries."""
-    admin, secret, folder = Admin(), secrets.token_hex(32), directory / f"scanning-{stores_reports}"
+    secret, folder = secrets.token_hex(32), directory / f"scanning-{stores_reports}"
     (directory / "scanner.secret").write_text(secret)
-    lines = admin.settings + f"scanning:\n  secretfile: {directory / 'scanner.secret'}\n"
+    lines = f"scanning:\n  secretfile: {directory / 'scanner.secret'}\n"
     driver = f"  filesystem:\n    rootdirectory: {folder / 'data'}\n"
     driver += f"  maintenance:\n    readonly:\n      enabled: {json.dumps(not stores_reports)}"
 
     def backup_bytes():
         path = directory / "scanning.backup"
         path.unlink(missing_ok=True)
-        admin.run("cluster", "backup", path)
+        server.run("cluster", "backup", path)
         return path.stat().st_size
 
     with running("roadstead", folder, settings=lines) as server:
         references, pushing = timed(fill, server.port, count)
         in_use = references[::IN_USE_STEP]
         (directory / "in-use.txt").write_text("\n".join(in_use))
-        admin.run("in-use", "bind", "bench", "--repository=**")
-        admin.run("in-use", "report", "--source=bench", directory / "in-use.txt")
+        server.run("in-use", "bind", "bench", "--repository=**")
+        server.run("in-use", "report", "--source=bench", directory / "in-use.txt")
     with running("roadstead", folder, settings=lines, driver=driver) as server:
         before, remaining = backup_bytes(), iter(range(count))
         with ThreadPoolExecutor(WORKERS) as pool:
@@ -166,8 +165,8 @@ def scan_all(report, directory, count, stores_reports):
         for copy in range(1, COPIES):
             fill(server.port, count, copy)
         total = count * COPIES
-        report.row_at_most(f"seconds to search {total:,} scanned images", time_search(admin, COMMON, total), "{:.2f}", 2)
-        report.row("seconds to search them by package", {"roadstead": time_search(admin, COMMON_PACKAGE, total)}, "{:.2f}")
+        report.row_at_most(f"seconds to search {total:,} scanned images", time_search(server, COMMON, total), "{:.2f}", 2)
+        report.row("seconds to search them by package", {"roadstead": time_search(server, COMMON_PACKAGE, total)}, "{:.2f}")
         overview = time_overview(server.port, total, len(in_use))
         report.row_at_most(f"milliseconds for the overview of {total:,} scanned images", overview * 1000, "{:.0f}", 300)
     return growth / count

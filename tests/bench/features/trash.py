@@ -3,7 +3,6 @@
 import json
 import time
 
-from admin import Admin
 from features.policies import REPOSITORY
 from gotools import Problem
 from scale import scaled
@@ -38,22 +37,22 @@ def delete_and_restore(report, directory):
     """`repository delete`, `trash list` and `trash restore` of one repository with 100,000 tags. Each tag has its
     own manifest, and the blobs are shared. Memory is the node's peak since it started.
     """
-    admin, count = Admin(), scaled(100_000)
-    with running("roadstead", directory / "trash", settings=admin.settings) as server:
+    count = scaled(100_000)
+    with running("roadstead", directory / "trash") as server:
 
         def note_memory(step):
             report.row(f"peak resident MB after {step}", {"roadstead": server.memory("VmHWM")}, "{:.0f}")
 
         fill(server, count)
         note_memory(f"pushing {count:,} tags")
-        _, deleting = timed(admin.run, "repository", "delete", REPOSITORY, "--yes")
+        _, deleting = timed(server.run, "repository", "delete", REPOSITORY, "--yes")
         note_memory("deleting them")
-        _, listing = timed(admin.run, "trash", "list", REPOSITORY, "--limit=50")
-        output, restoring = timed(admin.run, "trash", "restore", REPOSITORY, "--output=json")
+        _, listing = timed(server.run, "trash", "list", REPOSITORY, "--limit=50")
+        result, restoring = timed(server.run, "trash", "restore", REPOSITORY, "--output=json")
         note_memory("restoring them")
-    totals = json.loads(output)
+    totals = json.loads(result.stdout)
     if (totals["tags"], totals["manifests"]) != (count, count):
-        raise Problem(f"unexpected restore: {output}")
+        raise Problem(f"unexpected restore: {totals}")
     report.row_at_most(f"seconds to delete a repository with {count:,} tags", deleting, "{:.1f}", 20)
     report.row("seconds for the first page of their trash", {"roadstead": listing}, "{:.2f}")
     report.row_at_most(f"seconds to restore a repository with {count:,} tags", restoring, "{:.1f}", 20)
@@ -74,10 +73,10 @@ def in_use(report, directory):
     """A list of 50,000 pods of 2 KB is reported over HTTP. Each names another image, half of them by tag.
     The second report is the same, and the third has only the first pod.
     """
-    admin, count = Admin(), scaled(50_000)
-    with running("roadstead", directory / "in-use", settings=admin.settings) as server:
+    count = scaled(50_000)
+    with running("roadstead", directory / "in-use") as server:
         pods = [pod(*it) for it in enumerate(fill(server, count))]
-        admin.run("in-use", "bind", "bench", "--repository=**")
+        server.run("in-use", "bind", "bench", "--repository=**")
         report.row("peak resident MB before the reports", {"roadstead": server.memory("VmHWM")}, "{:.0f}")
         for what, items, changes in [
             (f"a first report of {count:,} references", pods, (count, 0)),

@@ -167,7 +167,7 @@ def forget_login(world: World, rng: random.Random) -> None:
     settings["cluster"]["admin"].pop("listen", None)
     node.end(signal.SIGTERM)
     with site.avoiding(node):
-        node.spawn(world.binary, settings, site.environment)
+        node.serve(settings)
         until(f"{node.name} has started", lambda: node.must_run() or "storage opened" in node.output())
         response = site.client.send(node.address, "GET", "/v2/")
         require(response.status == 503, f"{node.name} has no login, but answers with {response}")

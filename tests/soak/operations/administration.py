@@ -7,13 +7,13 @@ import credentials
 from browser import Browser, attribute
 from failure import DEADLINE, require, until
 from operations import SKIPPED, operation
-from servers import REFUSED, UNREACHABLE, text
+from servers import REFUSED, UNREACHABLE
 from world import DEVELOPER
 
 
 def log_in(world, site, node, user):
     """Saves a context for one node, and returns the flags that select it."""
-    url, ca = f"https://{text(node.remote)}", world.certificates() / "ca.pem"
+    url, ca = f"https://{node.remote}", world.certificates() / "ca.pem"
     command = ["login", url, "--ca", ca, "--username", user, "--password-stdin", "--name", user]
     until(
         f"{user} logs in to {node.name}",
@@ -50,7 +50,7 @@ def administer_through_any_node(world, rng):
 
 def log_in_with_code(world, site, node, get_code):
     """Runs `login --web` against one node, and pastes `get_code(page)`. Returns the exit code and the errors."""
-    url, ca = f"https://{text(node.remote)}", world.certificates() / "ca.pem"
+    url, ca = f"https://{node.remote}", world.certificates() / "ca.pem"
     command = [world.binary, "login", "--web", url, "--ca", ca, "--name", "web"]
     pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
     with subprocess.Popen(command, env=site.environment, text=True, **pipes) as process:

@@ -76,7 +76,7 @@ def rehearse(world, rng):
     world.log(f"  rehearse {point.file.name} on a copy of the store")
     world.bucket.copy(f"{site.root}/", f"{copy.name}/")
     (node,) = copy.nodes
-    node.configure(copy.settings(node))
+    node.configure()
     copy.run("cluster", "restore", point.file, "--rehearsal", "--take-over", "--config", node.config)
     copy.start()
     copy.admin("cluster", "review-restore", "--accept")

@@ -15,7 +15,7 @@ from images import short, signature_tag
 from ledger import Push
 from operations import SKIPPED, operation, traffic
 from operations.content import any_tag, new_image, new_version
-from servers import PROBLEMS_FOUND, UNREACHABLE, text
+from servers import PROBLEMS_FOUND, UNREACHABLE
 
 # No replication rule covers it.
 REPOSITORY = "local/app"
@@ -39,7 +39,7 @@ class Operator:
     """Runs `roadstead bundle` through one node of a site."""
 
     def __init__(self, world, rng, site):
-        self.site, address = site, text(rng.choice(site.running()).admin)
+        self.site, address = site, rng.choice(site.running()).admin
         self.variables = {"ROADSTEAD_CONTEXTS": str(world.directory / f"{site.name}-bundles.json")}
         self.target = ["--address", address]
         if world.authorization:

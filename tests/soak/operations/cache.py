@@ -9,7 +9,6 @@ from failure import Failure, require, until
 from images import short
 from operations import SKIPPED, operation
 from operations.content import MOVING_TAGS
-from servers import text
 from world import CACHE_PREFIX
 
 ORIGIN = "library/app"
@@ -116,7 +115,7 @@ def test_upstream(world, rng):
     image = f"{ORIGIN}:{rng.choice(sorted(at_upstream(world)))}"
     node = rng.choice(site.nodes)
     sources = [] if CACHE_PREFIX in world.applied else [node.config]
-    sources.append(f"--address={text(node.admin)}")
+    sources.append(f"--address={node.admin}")
     for source in sources:
         command = ("upstream", "test", CACHE_PREFIX, source, "--image", image)
         site.run(*command)

@@ -10,7 +10,7 @@ import writes
 from failure import require, until
 from operations import SKIPPED, operation, traffic
 from operations.content import new_version
-from servers import PROBLEMS_FOUND, text
+from servers import PROBLEMS_FOUND
 
 REPOSITORY = "local/app"
 # The documentation promises five seconds.
@@ -43,7 +43,7 @@ def lose_data_directory(world, rng):
     node.erase()
     with world.impatient(site):
         traffic(world, rng, 1)
-    site.admin("cluster", "remove", text(node.peer), allow=(5,))
+    site.admin("cluster", "remove", node.peer, allow=(5,))
     site.form()
     world.ledger.changed.update(world.repositories(site))
 
@@ -65,7 +65,7 @@ def start_with_old_data_directories(world, rng):
     if tag:
         world.log(f"  {site.name} starts with data directories from before that push")
         for node in site.nodes:
-            site.spawn(node)
+            node.serve()
 
         def has_refused():
             status = site.client.manifest(REPOSITORY, tag).status
@@ -89,7 +89,7 @@ def take_over(world, rng):
     world.log(f"  {site.name} cluster restore --from-store --take-over")
     allow = (PROBLEMS_FOUND,) if restores.is_damaged(world, site) else ()
     site.run("cluster", "restore", "--from-store", "--take-over", "--config", config, allow=allow)
-    until(f"the old nodes of {site.name} are not ready", lambda: not any(map(site.is_ready, site.nodes)), FENCED_WITHIN)
+    until(f"the old nodes of {site.name} are not ready", lambda: not any(it.is_ready() for it in site.nodes), FENCED_WITHIN)
     with world.impatient(site):
         for method in ("GET", "DELETE", "GET"):
             response = site.client.manifest(REPOSITORY, "latest", method)

@@ -11,7 +11,7 @@ from failure import require, until
 from operations import SKIPPED, operation
 from operations.second_site import FAILED, admits
 from operations.site_pair import PairedSite
-from servers import PROBLEMS_FOUND, REFUSED, Site, text
+from servers import PROBLEMS_FOUND, REFUSED, Site
 from world import DEVELOPER
 
 STEPS = 8
@@ -40,7 +40,7 @@ class Pair:
         contexts = {"ROADSTEAD_CONTEXTS": str(world.directory / f"{self.primary.name}-pair.json")}
         for site in self.sites:
             site.start()
-            url, user = f"http://{text(site.nodes[0].admin)}", f"--username={credentials.USER}"
+            url, user = f"http://{site.nodes[0].admin}", f"--username={credentials.USER}"
             site.run("login", url, f"--name={site.name}", user, "--password-stdin", stdin=credentials.PASSWORD, **contexts)
         names = (f"--context={self.primary.name}", f"--with={self.follower.name}")
         urls = (f"--url={self.primary.front.url}", f"--with-url={self.follower.front.url}")

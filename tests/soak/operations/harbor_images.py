@@ -13,7 +13,7 @@ from images import signature_tag
 from ledger import Push
 from operations import operation, traffic
 from operations.settings import kill_leader
-from servers import PROBLEMS_FOUND, text
+from servers import PROBLEMS_FOUND
 
 sys.path += [str(Path(__file__).resolve().parents[2] / it) for it in ("harbor", "clients")]
 from artifacts import Manifest
@@ -36,7 +36,7 @@ class Migration:
         self.pending = []
 
     def run(self, *arguments, allow=()):
-        address = text(self.site.leader().admin)
+        address = self.site.leader().admin
         if self.world.authorization:
             login = ("login", f"http://{address}", "--username", credentials.USER, "--password-stdin")
             self.site.run(*login, stdin=credentials.PASSWORD, **self.variables)

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import doctor
 from failure import require, until
-from servers import Node, Site, text
+from servers import Node, Site
 from world import World
 
 from operations import operation, traffic
@@ -26,7 +26,7 @@ def reload(node: Node, config: dict[str, object], expected: str = RELOADED) -> N
 
 
 def ok_to_stop(site: Site, node: Node, *options: str) -> bool:
-    return bool(site.admin("cluster", "ok-to-stop", text(node.peer), *options, allow=(1,)).returncode == 0)
+    return bool(site.admin("cluster", "ok-to-stop", node.peer, *options, allow=(1,)).returncode == 0)
 
 
 @operation("maintenance")
@@ -84,8 +84,8 @@ def remove_running_node(world: World, rng: random.Random) -> None:
     require(ok_to_stop(site, node, "--wait=30s"), f"{node.name} may not stop in a healthy cluster")
     world.log(f"  remove {node.name}")
     with node.exiting(), ThreadPoolExecutor(1) as pool:
-        address = text(rng.choice(site.nodes).admin)
-        removal = pool.submit(site.run, "cluster", "remove", text(node.peer), "--address", address)
+        address = rng.choice(site.nodes).admin
+        removal = pool.submit(site.run, "cluster", "remove", node.peer, "--address", address)
         with world.impatient(site):
             traffic(world, rng)
         removal.result()
@@ -107,7 +107,7 @@ def replace_automatically(world: World, rng: random.Random) -> None:
     world.log(f"  {lost.name} loses its data directory and replaces itself")
     lost.end()
     lost.erase()
-    site.spawn(lost)
+    lost.serve()
     with world.impatient(site):
         traffic(world, rng, 1)
     site.form()

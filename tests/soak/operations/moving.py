@@ -119,7 +119,7 @@ def lose_old_store(world: World, rng: random.Random) -> str | None:
     # These are the steps of docs/guides/storage/moving.md.
     world.bucket.request("DELETE", f"{site.next_root}/roadstead/v1/move")
     site.root, site.next_root = site.next_root, None
-    site.nodes[0].configure(site.settings(site.nodes[0]))
+    site.nodes[0].configure()
     restores.restore(world, site, "--from-store")
     restores.rejoin(world, site)
     return None

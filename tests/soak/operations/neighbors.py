@@ -39,7 +39,7 @@ def upload_slowly(team: Team) -> Iterator[None]:
             begun = site.client.request("POST", f"/v2/{repository}/blobs/uploads/")
             require(begun.status == 202, f"{site.name} answers a new upload with {begun}")
             location = begun.headers["location"]
-            connection = stack.enter_context(contextlib.closing(http.client.HTTPConnection(*node.address, timeout=60)))
+            connection = stack.enter_context(contextlib.closing(http.client.HTTPConnection(node.address, timeout=60)))
             path = f"{location[location.index('/v2/') :]}{'&' if '?' in location else '?'}digest={sha256(layer)}"
             connection.putrequest("PUT", path)
             connection.putheader("Authorization", credentials.BASIC)

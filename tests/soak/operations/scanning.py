@@ -109,7 +109,7 @@ def scan_with_new_database(world: World, rng: random.Random) -> None:
         if victim == "worker":
             world.log(f"  kill {worker.name}")
             worker.end()
-            worker.start()
+            worker.serve()
         elif victim == "leader" and site.is_cluster:
             world.log(f"  kill the leader of {site.name}")
             site.leader().end()

@@ -8,7 +8,6 @@ from failure import require, until
 from operations import SKIPPED, operation, traffic
 from operations.faults import victim
 from operations.maintenance import ok_to_stop
-from servers import text
 
 # Detection and recovery are damped, so each fault takes many seconds.
 FAULTS_PER_SEED = 3
@@ -21,7 +20,7 @@ def take_turn(world):
 
 def node_ids(site):
     ids = {it["address"]: it["node"] for it in site.status()["members"]}
-    return {node: ids[text(node.peer)] for node in site.nodes}
+    return {node: ids[node.peer] for node in site.nodes}
 
 
 def check_recovery(world, site):
@@ -42,7 +41,7 @@ def sicken(world, rng, condition, fault):
         with world.impatient(site):
             traffic(world, rng, 1)
         conditions.require_raised(site, condition, node_id)
-        until(f"{node.name} is not ready", lambda: node.is_paused or not site.is_ready(node))
+        until(f"{node.name} is not ready", lambda: node.is_paused or not node.is_ready())
         until(f"{node.name} is not the leader", lambda: site.leader() is not node)
         with site.avoiding(node):
             traffic(world, rng)
@@ -68,7 +67,7 @@ def frozen(site, node):
 def huge_reserve(site, node):
     """All nodes share a file system, so only a setting can put one of them below its reserve."""
     node.end(signal.SIGTERM)
-    site.spawn(node, REGISTRY_STORAGE_RESERVE="1000TiB")
+    node.serve(REGISTRY_STORAGE_RESERVE="1000TiB")
     yield
     node.end(signal.SIGTERM)
 
@@ -161,5 +160,5 @@ def cut_all_nodes_from_store(world, rng):
         traffic(world, rng, 1)
         for node_id in ids.values():
             conditions.require_raised(site, "store_unavailable", node_id)
-        until(f"all nodes of {site.name} are ready", lambda: all(map(site.is_ready, site.nodes)))
+        until(f"all nodes of {site.name} are ready", lambda: all(it.is_ready() for it in site.nodes))
     check_recovery(world, site)
