@@ -23,6 +23,8 @@ declare -A needs=(
         procps=pgrep probe_user_namespace
         install_tools:coredns,etcd,kubernetes-client,kubernetes-node,kubernetes-server"
     [ceph]="ceph-mon ceph-osd radosgw"
+    [swift]="memcached swift=swift-ring-builder swift-proxy=swift-proxy-server swift-account=swift-account-server
+        swift-container=swift-container-server swift-object=swift-object-server"
 
     # Building and releasing.
     [build]="+compiler make libclang-dev=has_libclang install_rust install_rocksdb"
@@ -48,18 +50,18 @@ declare -A needs=(
     [sites]="require_mount +network +python mount haproxy curl g++=cc,c++ install_tools:cosign,crane"
     [stores-short]="+test +distribution"
     [moves]="require_mount +stores-short"
-    [drivers-short]="+stores-short +venv npm memcached swift=swift-ring-builder swift-proxy=swift-proxy-server
-        swift-account=swift-account-server swift-container=swift-container-server swift-object=swift-object-server"
+    [drivers-short]="+stores-short +venv +swift npm"
     [stores]="+crash +drivers-short +ceph"
 
     # Clients and other products.
     [conformance]="+test +venv"
     [harbor]="+python"
-    [browser]="+demo +venv chromium-driver=chromedriver install_schemathesis:4.32.5"
+    [browser]="+demo +venv chromium-driver=chromedriver"
     [bundles]="+venv openssl skopeo zstd"
     [supply-chain]="+build +venv runc jq curl skopeo openssl npm install_npm:sigstore-mock,@sigstore/mock,0.13.0"
-    # The one test that needs this large download requests it.
+    # One test needs each of these large downloads, and requests it.
     [renovate]="install_renovate:44.121.2,nodejs=24.16.0"
+    [schemathesis]="+venv install_schemathesis:4.32.5"
     [clients]="+build +venv +docker +maven openssl podman crun runc skopeo buildah containerd=containerd,ctr
         busybox-static=busybox"
     [mirror]="+clients +distribution util-linux=unshare iproute2=ip"
@@ -75,7 +77,8 @@ declare -A needs=(
 
     # Deployments.
     [deploy-check]="+manual prometheus=promtool systemd=systemd-analyze install_tools:kubernetes-helm"
-    [deploy-test]="+private-docker +kubernetes +deploy-check +release-push +distribution prometheus npm rsync
+    [deploy-test-kubernetes]="+private-docker +kubernetes install_tools:crane,kubernetes-helm"
+    [deploy-test]="+deploy-test-kubernetes +deploy-check +release-push +distribution prometheus npm rsync
         nginx-light=nginx install_tools:docker-compose,gh,traefik"
     [deploy-test-install]="+test"
     [tutorials]="install_tools:ansible-lint +private-docker +kubernetes"
@@ -90,6 +93,9 @@ declare -A needs=(
     [profile]="+bench-features linux-perf=perf"
 )
 
+# A selection with STORES or ONLY installs less.
 [[ " ${STORES:-rgw} " == *" rgw "* ]] || needs["ceph"]=
+[[ " ${STORES:-swift} " == *" swift "* ]] || needs["swift"]=
+[[ ! ${ONLY:-} =~ ^(kubernetes[^ ]*\ *)+$ ]] || needs["deploy-test"]=+deploy-test-kubernetes
 # Without micromamba, mdBook is compiled.
 command -v micromamba >/dev/null || needs["manual"]+=" +compiler"

@@ -13,6 +13,7 @@ import receiver
 from credentials import basic
 from showcase import PASSWORD, STEPS, USER, Showcase
 
+SETUP = Path(__file__).resolve().parents[2] / "deploy/setup"
 # The description cannot express every rule, such as that a pattern must lie within its project.
 # The hooks turn every deletion into a dry run, after which the resource must still exist.
 EXCLUDED_CHECKS = "positive_data_acceptance,use_after_free"
@@ -43,6 +44,7 @@ class OpenApi(unittest.TestCase):
             self.site.push(f"team/app:{tag}", steps=STEPS[4:])
 
     def test_schemathesis(self):
+        subprocess.run([SETUP, "schemathesis"], check=True)
         self.create_examples()
         command = [gotools.cache() / "tools/schemathesis/bin/schemathesis", "run", f"{self.api}/openapi.json"]
         command += [f"--auth={USER}:{PASSWORD}", "--checks=all", f"--exclude-checks={EXCLUDED_CHECKS}"]

@@ -20,9 +20,13 @@ RUNTIMES = ("docker", "dockerd", "containerd", "ctr", "podman", "busybox")
 
 def tools() -> None:
     programs.check_machine(set(RUNTIMES))
-    programs.find({*RUNTIMES, *containerd2.TOOLS, "crane", "oras", "cosign"}, print)
+    programs.find({*RUNTIMES, "crane", "oras", "cosign"}, print)
     condatools.installed("trivy")
     condatools.installed("docker-buildx")
+
+
+def compiled_tools() -> None:
+    programs.find(set(containerd2.TOOLS), print)
 
 
 class PushingAccount(PolicyCase):
