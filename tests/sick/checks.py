@@ -19,6 +19,7 @@ def check_commands(report, load, kinds, began, grace=FAILOVER):
     failed = [it for it in commands if it.error]
     last = f"{max(failed[-1].started - began, 0):.1f} s" if failed else "none"
     report.figures.insert(0, f"last failure {last} ({len(failed)} of {len(commands)} commands)")
+    report.figures.append(f"slowest command {max((it.ended - it.started for it in commands), default=0):.0f} s")
     for it in commands:
         report.log(f"{it.kind} from {it.started - began:.1f} s to {it.ended - began:.1f} s: {it.error or 'ok'}")
     for it in [it for it in failed if it.started >= began + grace][:3]:

@@ -8,7 +8,7 @@ from functools import partial
 
 from clients import TIMEOUT, Crane, Image, KeepAlive, Skopeo
 from cluster import PROXY
-from kit.waiting import wait_for
+from kit.waiting import DEADLINE, wait_for
 
 # Seconds between the starts of two commands. The kinds of command take turns.
 INTERVAL = 0.3
@@ -28,8 +28,8 @@ class Load:
     def __init__(self, cluster, cached_by=None, timeout=TIMEOUT):
         """Clients pull the latest image, or with `cached_by`, one in every blob cache by "tag" or by "digest"."""
         self.commands, self.acknowledged = [], []
-        self._cached_by = cached_by
-        self._actions = {"admin": partial(cluster.remote, "repository", "list", f"--context={PROXY}:5056", timeout=TIMEOUT)}
+        self._cached_by, self._timeout = cached_by, timeout
+        self._actions = {"admin": partial(cluster.remote, "repository", "list", f"--context={PROXY}:5056", timeout=timeout)}
         for client in (Crane(cluster, timeout), Skopeo(cluster, timeout), KeepAlive(cluster)):
             self._actions[f"{client.name} push"] = partial(self._push, client)
             self._actions[f"{client.name} pull"] = partial(self._pull, client)
@@ -79,7 +79,7 @@ class Load:
         command.ended = time.monotonic()
 
     def _finish(self, commands):
-        wait_for("the commands to end", lambda: all(it.ended < math.inf for it in commands))
+        wait_for("the commands to end", lambda: all(it.ended < math.inf for it in commands), self._timeout + DEADLINE)
 
     def observe(self, kinds, since, count):
         """Waits until `count` commands of each kind have started after `since`, and for their outcomes."""

@@ -1,6 +1,7 @@
 """Cases in which links are slow, lossy or narrow."""
 
 import contextlib
+import itertools
 import os
 import re
 import statistics
@@ -18,6 +19,7 @@ from checks import (
     check_return,
     check_stepped_aside,
 )
+from clients import TIMEOUT
 from kit.images import sha256
 from kit.waiting import wait_for
 from links import Link, between_all, degraded, round_trip
@@ -26,6 +28,10 @@ from repeat import repeating
 
 NARROW = Link(rate=20e6, queue=0.3, port=0)
 PUSHES, BLOB_SIZE = 5, 12 << 20
+# The measurements of the round trip, at least a second apart, that must find a queue half full.
+CONGESTED_SAMPLES_MIN = 5
+# A push makes about 20 requests in a row, and each takes several round trips.
+PUSH_ROUND_TRIPS = 120
 # Seconds within which a node must notice lost packets. It judges by its last 24 connections.
 LOSS_DIAGNOSIS = 90
 TIMERS = {"cluster.heartbeat", "cluster.election.min", "cluster.election.max", "cluster.proposaltimeout"}
@@ -33,6 +39,11 @@ TIMERS = {"cluster.heartbeat", "cluster.election.min", "cluster.election.max", "
 
 def on_role(link, role, cluster, node):
     return between_all(link, cluster) if role == "all" else degraded(link, cluster, node)
+
+
+def load_over(cluster, peer_round_trip):
+    """Returns a load whose commands have the usual time, in addition to the time that the link takes."""
+    return Load(cluster, timeout=TIMEOUT + PUSH_ROUND_TRIPS * peer_round_trip)
 
 
 def watching_doctor(cluster):
@@ -65,7 +76,7 @@ def check_end(cluster, report, load, began):
 
 def tolerated(link, role, cluster, report):
     """The default timers cope with the link. Without loss, nothing is reported and the leader stays."""
-    with Load(cluster) as load:
+    with load_over(cluster, link.round_trip) as load:
         node, peer, _ = cluster.assign(role)
         count_changes = cluster.leader_changes()
         with on_role(link, role, cluster, node), watching_doctor(cluster) as doctor:
@@ -127,8 +138,7 @@ def advised_settings(node):
 
 def too_slow_for_all(link, cluster, report):
     """An operator applies the settings in the remedy to every node, and the cluster then works."""
-    # A push makes about 20 requests in a row, and each takes several round trips.
-    load = Load(cluster, timeout=120 * link.round_trip)
+    load = load_over(cluster, link.round_trip)
     with between_all(link, cluster):
         with watching_doctor(cluster) as doctor, report.check():
             began = report.log(f"{link} between all nodes")
@@ -162,30 +172,65 @@ def push_blob(node):
     node.client.request("POST", f"/v2/app/blobs/uploads/?digest={sha256(blob)}", 201, blob)
 
 
+def check_congestion(report, trips):
+    """Counts the samples, because a busy machine still works on the pushes long after the queues have drained."""
+    report.log(f"round trips in ms: {[round(it * 1000) for it in trips.results]}")
+    congested = [it for it in trips.results if it > NARROW.queue / 2]
+    assert len(congested) >= CONGESTED_SAMPLES_MIN, f"the pushes did not fill the queue: {trips}"
+    report.figures.append(f"round trip {statistics.median(congested) * 1000:.0f} ms")
+
+
+def readiness_failure(report, node):
+    """Returns why a readiness probe has failed, or None."""
+    try:
+        node.client.ready()
+    except (AssertionError, OSError) as error:
+        report.log(f"{node.name} is not ready: {error}")
+        return str(error)
+    return None
+
+
+def check_stayed_ready(report, node, probes, has_congested_quorum):
+    """If every quorum needs a congested link, lost packets can stop reads for longer than /readyz tolerates.
+
+    One probe may then fail for that reason. A second in a row would make HAProxy remove the node.
+    """
+    assert not probes.errors, f"cannot probe {node.name}: {probes.errors[0]}"
+    failures = [it for it in probes.results if it]
+    if failures:
+        report.figures.append(f"{node.name} failed {len(failures)} of {len(probes)} readiness probes")
+    for failure in failures:
+        assert has_congested_quorum and "the metadata is unavailable" in failure, f"{node.name} was not ready: {failure}"
+    assert not any(map(all, itertools.pairwise(probes.results))), f"{node.name} failed two readiness probes in a row"
+
+
 def saturated(role, cluster, report):
     """Large pushes fill the queues of a narrow link. They succeed, and the other nodes stay ready."""
-    with Load(cluster) as load:
+    is_everywhere = role == "all"
+    # A round trip between two nodes waits in one full queue for each of them that has a narrow link.
+    with load_over(cluster, NARROW.queue * (2 if is_everywhere else 1)) as load:
         node, peer, third = cluster.assign(role)
-        narrow = cluster.nodes if role == "all" else [node]
+        narrow = cluster.nodes if is_everywhere else [node]
+        witnesses = cluster.nodes if is_everywhere else [peer, third]
         count_changes = cluster.leader_changes()
         with contextlib.ExitStack() as stack:
             for it in narrow:
                 stack.enter_context(degraded(NARROW, cluster, it))
             began = report.log(f"{NARROW} on {[it.name for it in narrow]}")
-            witnesses = cluster.nodes if role == "all" else [peer, third]
-            probes = stack.enter_context(repeating([it.client.ready for it in witnesses], pause=0.3))
+            probes = {it: stack.enter_context(repeating([partial(readiness_failure, report, it)], 0.3)) for it in witnesses}
             trips = stack.enter_context(repeating([partial(round_trip, peer, node)], pause=1))
             # Each thread pushes once, and then waits for the end.
             pushes = stack.enter_context(repeating([partial(push_blob, it) for it in narrow] * PUSHES, pause=3600))
             wait_for("the pushes to end", lambda: len(pushes) == PUSHES * len(narrow))
             report.figures.append(f"pushes took {time.monotonic() - began:.0f} s")
-        typical = statistics.median(trips.results)
-        report.figures += [f"round trip {typical * 1000:.0f} ms", f"{count_changes()} leader changes"]
+        report.figures.append(f"{count_changes()} leader changes")
         with report.check():
-            assert typical > NARROW.queue / 2, "the pushes did not fill the queue"
-        for what, outcomes in (("readiness probes", probes), ("large pushes", pushes)):
+            check_congestion(report, trips)
+        for witness, outcomes in probes.items():
             with report.check():
-                assert not outcomes.errors, f"{len(outcomes.errors)} of {len(outcomes)} {what} failed: {outcomes.errors[0]}"
+                check_stayed_ready(report, witness, outcomes, has_congested_quorum=is_everywhere)
+        with report.check():
+            assert not pushes.errors, f"{len(pushes.errors)} of {len(pushes)} large pushes failed: {pushes.errors[0]}"
         with report.check():
             check_return(cluster, report)
     check_end(cluster, report, load, began)
