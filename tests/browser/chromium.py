@@ -18,6 +18,8 @@ FLAGS = [
     "--disable-gpu",
     "--disable-dev-shm-usage",
     "--hide-scrollbars",
+    # Even without a window, Chromium would render its own toolbar and address bar in another process.
+    "--disable-features=InitialWebUI,PreloadTopChromeWebUI,WebUIOmniboxAimPopup,WebUIOmniboxPopup,WebUIReloadButton",
     # The rest keeps Chromium off the network.
     "--disable-quic",
     "--no-first-run",
