@@ -23,7 +23,7 @@ selection := $(workspace) --all-features
 volatile := --locked --manifest-path tests/volatile/Cargo.toml
 
 # deploy/cargo reads it. Targets that are limited by the CPU need some optimization.
-models fuzz fuzz-guided: export OPT_LEVEL ?= 1
+fuzz fuzz-guided: export OPT_LEVEL ?= 1
 # The first build matters more than speed to someone who tries the registry.
 run demo cluster: export OPT_LEVEL ?= 0
 run demo cluster: export CARGO_INCREMENTAL ?= 0
@@ -99,6 +99,12 @@ else
 	$(cargo) build $(selection) --bin roadstead --tests
 	$(cargo_test) --tests --no-fail-fast -- $(ONLY)
 endif
+
+slowest: ## Record the CPU and wall time of each test of `make test`, and print the slowest (ONLY=filter, THREADS=n)
+	@deploy/setup test
+	$(cargo) build $(selection) --bin roadstead --tests
+	$(cargo_test) --tests --no-run --message-format json-render-diagnostics | \
+		tests/slowest.py --threads $(THREADS) --record "$(CARGO_TARGET_DIR)/test-times.csv" $(ONLY)
 
 # --all-targets omits slow_suites. The benchmark selection includes the unit tests.
 every_target := --lib --bins --benches --test '*'
@@ -218,7 +224,7 @@ drivers-short: ## Run the quick tests of the GCS, Azure and Swift drivers (STORE
 	@deploy/setup drivers-short
 	$(build_test)
 	tests/stores/run $(or $(STORES),gcs azure swift) -- $(suite) stores \
-		@applicable contract paging redirect ranged_reads ::gcs:: ::azure:: ::swift:: --test-threads 1
+		@applicable $(or $(ONLY),contract paging redirect ranged_reads ::gcs:: ::azure:: ::swift::) --test-threads 1
 
 browser: ## Test the web UI in headless Chromium, and the JSON API with Schemathesis
 	@deploy/setup browser

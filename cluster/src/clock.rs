@@ -7,6 +7,7 @@
 use std::sync::Mutex;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use roadstead_crash::time_skipped;
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::mutex::lock;
@@ -53,17 +54,15 @@ impl LeaderClock {
 fn monotonic() -> Duration {
     let now = clock_gettime(ClockId::Boottime);
     let seconds = u64::try_from(now.tv_sec).unwrap_or_default();
-    Duration::from_secs(seconds) + Duration::from_nanos(u64::try_from(now.tv_nsec).unwrap_or(0))
+    let nanoseconds = u64::try_from(now.tv_nsec).unwrap_or_default();
+    Duration::from_secs(seconds) + Duration::from_nanos(nanoseconds) + time_skipped()
 }
 
 /// Returns the wall-clock time in milliseconds since the Unix epoch, for display.
 pub fn unix_ms() -> u64 {
     // A clock set before 1970 is wrong anyway, and correctness does not depend on it.
-    milliseconds(
-        SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default(),
-    )
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    milliseconds(now.unwrap_or_default() + time_skipped())
 }
 
 /// Converts a duration to whole milliseconds, the unit of the metadata and of RPCs.

@@ -2,6 +2,7 @@
 //!
 //! Invariant: every started process is terminated, by `stop`, by `kill`, or on drop.
 
+mod clock;
 mod logs;
 
 use std::fs::{self, File};
@@ -284,6 +285,7 @@ impl Registry {
             // The default admin port would conflict between tests.
             command.env("REGISTRY_CLUSTER_ADMIN_ADDR", "127.0.0.1:0");
         }
+        command.env("ROADSTEAD_CLOCK", self.clock());
         for (name, value) in self.setup.environment() {
             command.env(name, self.expand_placeholders(value));
         }

@@ -11,6 +11,8 @@ pub(crate) mod scope;
 #[cfg(test)]
 mod tests;
 
+use std::ffi::OsStr;
+
 use clap::{Arg, ArgMatches, Command, CommandFactory, FromArgMatches};
 
 use crate::Arguments;
@@ -18,7 +20,19 @@ use crate::accounts::resources::kinds;
 
 /// Returns every command, without the examples and the groups of the help.
 pub(crate) fn tree() -> Command {
-    add_short_flags(kinds::attach(Arguments::command()), &[])
+    Arguments::command().mut_subcommands(complete)
+}
+
+/// Like [`tree`], but only the command `name` is complete, which takes much less time.
+pub(crate) fn tree_for(name: &OsStr) -> Command {
+    Arguments::command().mut_subcommands(|command| match command.get_name() == name {
+        true => complete(command),
+        false => command,
+    })
+}
+
+fn complete(command: Command) -> Command {
+    add_short_flags(kinds::attach(command), &[])
 }
 
 /// Returns the command that matches of [`tree`] select.

@@ -202,8 +202,9 @@ enum ConfigCommand {
 
 /// Runs the program with the given arguments, of which the first is the program name.
 pub fn run(arguments: Vec<OsString>, run_node: RunNode) -> ExitCode {
-    // Only help and usage errors need the examples and groups, which take a while to attach.
-    let matches = grammar::tree().try_get_matches_from(&arguments);
+    // Only help and usage errors need the whole tree with its examples, which takes a while to build.
+    let name = arguments.get(1).cloned().unwrap_or_default();
+    let matches = grammar::tree_for(&name).try_get_matches_from(&arguments);
     let matches = matches.or_else(|_| {
         groups::attach(examples::attach(grammar::tree())).try_get_matches_from(&arguments)
     });

@@ -61,7 +61,7 @@ struct TestServer {
 fn serve(plan: Plan, variables: &Variables, test: impl AsyncFnOnce(&TestServer)) {
     let runtime = Runtime::new().expect("threads can be had");
     let directory = tempfile::tempdir().expect("a temporary folder");
-    System::new().block_on(async {
+    let metadata = System::new().block_on(async {
         let store = Faulty::new(Arc::new(RedirectingStore::default()), plan);
         let metadata = open(&runtime, &directory, store.clone()).await;
         let fixture = TestServer::start(metadata, store, variables, &runtime);
@@ -69,8 +69,12 @@ fn serve(plan: Plan, variables: &Variables, test: impl AsyncFnOnce(&TestServer))
         let TestServer { server, tools, .. } = fixture;
         server.stop(false).await;
         tools.metadata.shutdown().await.expect("it ends in order");
+        tools.metadata
     });
-    runtime.shutdown_background();
+    drop(runtime);
+    // A database that is still closing when the process exits would abort it.
+    let closed = System::new().block_on(metadata.close());
+    closed.expect("the server has released the metadata");
 }
 
 async fn open(runtime: &Runtime, directory: &tempfile::TempDir, store: Faulty) -> Metadata {

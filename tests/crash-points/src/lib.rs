@@ -10,6 +10,9 @@
 //! `ROADSTEAD_MISTAKE=<name>` makes the process skip a step that one of its guarantees depends on,
 //! so that a test can verify that its checker detects the violation.
 //!
+//! `ROADSTEAD_CLOCK=<file>` sets the node's clocks ahead by the milliseconds that the file contains, so
+//! that a test need not wait for something to grow old.
+//!
 //! Crash points do not inject errors; use `roadstead_storage::Faulty` for that. At a point, the
 //! process either continues unaffected or dies.
 
@@ -152,16 +155,23 @@ pub fn mistake(_: &str) -> bool {
     false
 }
 
+/// Returns how far a test has advanced the clocks.
+#[cfg(not(feature = "crash-points"))]
+#[inline]
+pub fn time_skipped() -> std::time::Duration {
+    std::time::Duration::ZERO
+}
+
 #[cfg(feature = "crash-points")]
-pub use armed::{bound, mistake, point};
+pub use armed::{bound, mistake, point, time_skipped};
 
 #[cfg(feature = "crash-points")]
 mod armed {
-    use std::env;
+    use std::ffi::OsString;
     use std::sync::LazyLock;
     use std::sync::atomic::{AtomicU64, Ordering};
-    use std::thread;
     use std::time::Duration;
+    use std::{env, fs, thread};
 
     use rustix::process::{Signal, getpid, kill_process};
 
@@ -214,6 +224,13 @@ mod armed {
         static SEEDED: LazyLock<Option<String>> =
             LazyLock::new(|| env::var("ROADSTEAD_MISTAKE").ok());
         SEEDED.as_deref() == Some(name)
+    }
+
+    /// Returns how far a test has advanced the clocks, through the file that `ROADSTEAD_CLOCK` names.
+    pub fn time_skipped() -> Duration {
+        static FILE: LazyLock<Option<OsString>> = LazyLock::new(|| env::var_os("ROADSTEAD_CLOCK"));
+        let text = FILE.as_ref().and_then(|file| fs::read_to_string(file).ok());
+        Duration::from_millis(text.and_then(|text| text.parse().ok()).unwrap_or(0))
     }
 }
 

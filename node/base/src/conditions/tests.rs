@@ -163,6 +163,6 @@ async fn two_nodes_in_one_process_report_their_own_conditions() {
         );
         expire(node.board());
         assert_eq!(reported(), []);
-        node.shutdown().await.unwrap();
+        node.close().await.unwrap();
     }
 }

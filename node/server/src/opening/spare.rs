@@ -7,6 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use roadstead_base::runtime::task::spawn_blocking;
+use roadstead_crash::bound;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use tokio::time::sleep;
 
@@ -19,7 +20,8 @@ fn measure(datadir: &Path) -> io::Result<(u64, u64)> {
     let disk = statvfs(datadir)?;
     let total = disk.f_blocks.saturating_mul(disk.f_frsize);
     let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-    Ok((free, SPARE_BYTES.min(total / SPARE_DISK_PARTS)))
+    let size = bound("ROADSTEAD_SPARE_BYTES", SPARE_BYTES);
+    Ok((free, size.min(total / SPARE_DISK_PARTS)))
 }
 
 /// Deletes the file if the node may need its space to start.

@@ -1,5 +1,6 @@
 //! `roadstead accounts`.
 
+use std::time::Duration;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
@@ -14,7 +15,7 @@ use super::fixture::{
 use crate::access::auth::fixture as auth;
 use crate::access::auth::fixture::{PASSWORD, basic, robot};
 use crate::exchange::mirror::scenario::{
-    attach, connect, eventually, pull, settle, sign, signers, site, tags,
+    attach, connect, pull, settle, sign, signers, site, tags,
 };
 
 fn export(site: &Registry, name: &str) -> String {
@@ -199,16 +200,17 @@ fn an_image_counts_as_pulled_until_the_last_export() {
     let [east, west] = [site(), site()];
     apply_policy(
         &east,
-        "retention: [{repositories: [app], keep: {pulledwithin: 5s}}]",
+        "retention: [{repositories: [app], keep: {pulledwithin: 10m}}]",
     );
     west.repository("app").push_image("1", 1);
     transfer(&east, &west, "--new-origin").expect_exit(0);
     let expired = || admin_json(&west, "retention preview")["total"]["tags"].take();
-    eventually("the tag is unused", || expired() == 1);
-    eventually("an export renews it", || {
-        transfer(&east, &west, "").expect_exit(0);
-        expired() == 0
-    });
+    for site in [&east, &west] {
+        site.advance_clock(Duration::from_mins(11));
+    }
+    assert_eq!(expired(), 1);
+    transfer(&east, &west, "").expect_exit(0);
+    assert_eq!(expired(), 0);
 }
 
 #[test]

@@ -239,19 +239,21 @@ fn a_claimed_push_time_is_shown_beside_the_arrival_and_is_never_in_the_future() 
 fn replication_is_not_a_pull() {
     let receiver = Receiver::start(200);
     let endpoints = json!([{ "name": "all", "url": receiver.url() }]).to_string();
-    let source =
+    let mut source =
         Registry::start(Setup::default().variable("REGISTRY_NOTIFICATIONS_ENDPOINTS", &endpoints));
     let app = source.repository("app");
     apply_policy(
         &source,
-        "retention: [{repositories: [app], keep: {pulledwithin: 2s}}]",
+        "retention: [{repositories: [app], keep: {pulledwithin: 10m}}]",
     );
     app.push_image("v1", 1);
     let target = replicating("pull", &url(&source), json!({ "manual": true }));
-    eventually("the tag expires", || {
-        changes(&target);
-        run_cli_json(&source, &["retention", "preview"])["total"]["tags"] == 1
-    });
+    source.advance_clock(Duration::from_mins(11));
+    changes(&target);
+    // A shutdown records the pulls that the node has counted.
+    source.restart();
+    let preview = run_cli_json(&source, &["retention", "preview"]);
+    assert_eq!(preview["total"]["tags"], 1);
     app.get_manifest("v1").expect(200);
     let pulls = until("the client's pull is delivered", LONG, || {
         let mut events = receiver.events();

@@ -1,5 +1,7 @@
 //! Retention and its preview.
 
+use std::time::Duration;
+
 use roadstead_tests::cli::{run_cli, run_cli_json};
 use roadstead_tests::fixture::{self, Document};
 use roadstead_tests::receiver::Receiver;
@@ -81,7 +83,7 @@ fn a_run_removes_what_the_preview_lists_and_keeps_other_images_whole() {
 
 #[test]
 fn the_digest_tags_of_cosign_copy_are_removed_with_their_image() {
-    let registry = Registry::start(Setup::default().with("gc", "grace: 2s"));
+    let registry = Registry::start(Setup::default().with("gc", "grace: 10m"));
     apply(&registry, KEEP_LAST).expect_exit(0);
     let app = registry.repository("app");
     let alias = |it: &Document| it.digest().as_str().replace(':', "-");
@@ -92,9 +94,8 @@ fn the_digest_tags_of_cosign_copy_are_removed_with_their_image() {
         app.put_manifest(alias(index), index).expect(201);
         app.put_manifest(tag, index).expect(201);
     }
-    until("the grace period has passed", LONG, || {
-        (preview(&registry)["total"]["tags"] != 0).then_some(())
-    });
+    assert_eq!(preview(&registry)["total"]["tags"], 0);
+    registry.advance_clock(Duration::from_mins(11));
     assert_eq!(
         preview(&registry)["total"],
         json!({ "tags": 3, "manifests": 2, "bytes": 1000 })
@@ -160,12 +161,15 @@ fn pulls_on_a_follower_keep_an_image() {
     );
     apply(
         node,
-        "retention: [{repositories: [app], keep: {pulledwithin: 5s}}]",
+        "retention: [{repositories: [app], keep: {pulledwithin: 10m}}]",
     )
     .expect_exit(0);
     let [_, child, ..] = push_signed(&app, "by-child", 10);
     push(&app, "by-head", 1);
     push(&app, "unused", 2);
+    for node in &group.nodes {
+        node.advance_clock(Duration::from_mins(11));
+    }
     until("only the unused tag expires", LONG, || {
         app.get_manifest(child.digest()).expect(200);
         app.head_manifest("by-head").expect(200);

@@ -1,5 +1,7 @@
 //! `policy.watchers`: accounts whose reads are not pulls.
 
+use std::time::Duration;
+
 use roadstead_tests::cli::run_cli_json;
 use roadstead_tests::receiver::Receiver;
 use roadstead_tests::wait::{LONG, until};
@@ -19,11 +21,12 @@ fn reads_of_watchers_keep_no_tag_and_send_no_event() {
         .with("notifications", &format!("endpoints: [{endpoint}]"))
         .with("policy", "watchers: [robot+updater, writer]");
     let registry = start(setup);
-    let policy = "retention: [{repositories: [team/app], keep: {pulledwithin: 3s}}]";
+    let policy = "retention: [{repositories: [team/app], keep: {pulledwithin: 10m}}]";
     apply(&registry, policy).expect_exit(0);
     let app = user(&registry, "writer").repository("team/app");
     push(&app, "pulled", 1);
     push(&app, "watched", 2);
+    registry.advance_clock(Duration::from_mins(11));
     let secret = robot(&registry, "create updater --grant team/*:pull");
     let token = bearer(&client(&registry, &secret), "repository:team/app:pull");
     let updater = client(&registry, &token).repository("team/app");

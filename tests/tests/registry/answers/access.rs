@@ -1,5 +1,6 @@
 //! Who has access, and would this request succeed?
 
+use std::time::Duration;
 use std::collections::BTreeSet;
 
 use roadstead_tests::{Registry, Setup};
@@ -134,13 +135,14 @@ fn the_list_agrees_with_every_real_request() {
 fn the_list_names_every_source_and_marks_accounts_that_cannot_log_in() {
     let registry = start();
     admin_json(&registry, "robot create ci --grant shop/*:push");
-    admin_json(&registry, "robot create old --grant **:push --expires 1s");
+    admin_json(&registry, "robot create old --grant **:push --expires 1m");
     admin_json(&registry, "robot create puller --grant shop/*:pull");
     let disabled = projects::user("mia", PASSWORD)
         + "disabled: true\n---\nkind: Robot\nname: paused\ndisabled: true\n\
            grants: [{repository: shop/app, actions: [push]}]\n";
     apply(&registry, &disabled, "").expect_exit(0);
     let list = || lines(&admin_json(&registry, "access list shop/app"));
+    registry.advance_clock(Duration::from_mins(2));
     eventually("the robot has expired", || {
         list().iter().any(|line| line.contains("(expired)"))
     });

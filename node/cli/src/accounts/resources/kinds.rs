@@ -213,12 +213,12 @@ impl Noun {
     }
 }
 
-/// Adds the verbs of each kind to the command of its noun.
-pub(crate) fn attach(root: Command) -> Command {
-    root.mut_subcommands(|command| match Noun::named(command.get_name()) {
+/// Adds the verbs of a kind, if the command is its noun.
+pub(crate) fn attach(command: Command) -> Command {
+    match Noun::named(command.get_name()) {
         Some(noun) => noun.attach(command),
         None => command,
-    })
+    }
 }
 
 /// A command line with one of the verbs that [`attach`] adds.

@@ -10,29 +10,15 @@ use roadstead_base::testing::until;
 use roadstead_cluster::Options;
 use roadstead_cluster::conditions::Board;
 use roadstead_storage::Memory;
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::Builder;
 
 use super::*;
 
-/// A `Repositories` handle with its own metadata, whose actors run on the given arbiter.
-struct Fixture {
-    repositories: Repositories,
-    // The runtime for Raft. It is `Some` until the fixture is dropped.
-    runtime: Option<Runtime>,
-    _directory: tempfile::TempDir,
-}
-
-impl Drop for Fixture {
-    /// Shuts the runtime down in the background, because blocking is not allowed inside another
-    /// runtime.
-    fn drop(&mut self) {
-        if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
-        }
-    }
-}
-
-async fn fixture(arbiter: &Arbiter) -> Fixture {
+/// Runs `test` with a handle that has its own metadata, and whose actors run on the arbiter.
+fn with_repositories(
+    arbiter: impl FnOnce() -> Arbiter,
+    test: impl AsyncFnOnce(&Repositories, &Arbiter),
+) {
     let directory = tempfile::tempdir().expect("a temporary folder");
     let options = Options {
         datadir: directory.path().to_owned(),
@@ -44,20 +30,23 @@ async fn fixture(arbiter: &Arbiter) -> Fixture {
     };
     let runtime = Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.expect("the system gives threads");
-    let opened = runtime.spawn(async move {
+    let metadata = runtime.block_on(async {
         let metadata = Metadata::open(&Board::default(), &options)
             .await
             .expect("the metadata open");
         testing::start_node(&metadata, &Memory::new()).await;
         metadata
     });
-    let metadata = opened.await.expect("it does not panic");
-    let arbiters = Arbiters::new(vec![arbiter.handle()]);
-    Fixture {
-        repositories: Repositories::new(metadata, arbiters),
-        runtime: Some(runtime),
-        _directory: directory,
-    }
+    System::new().block_on(async {
+        let arbiter = arbiter();
+        let arbiters = Arbiters::new(vec![arbiter.handle()]);
+        test(&Repositories::new(metadata.clone(), arbiters), &arbiter).await;
+        arbiter.stop();
+        arbiter.join().expect("the actors' thread ends");
+    });
+    // A database that is still closing when the process exits would abort it.
+    let closed = runtime.block_on(metadata.close());
+    closed.expect("the actors have released the metadata");
 }
 
 fn name(number: usize) -> RepositoryName {
@@ -66,9 +55,7 @@ fn name(number: usize) -> RepositoryName {
 
 #[test]
 fn idle_actors_are_evicted_at_the_limit() {
-    System::new().block_on(async {
-        let arbiter = Arbiter::new();
-        let Fixture { repositories, .. } = &fixture(&arbiter).await;
+    with_repositories(Arbiter::new, async |repositories, _| {
         for number in 0..REPOSITORIES_ACTIVE_MAX {
             repositories.mailbox(&name(number)).expect("there is room");
         }
@@ -83,9 +70,7 @@ fn idle_actors_are_evicted_at_the_limit() {
 #[test]
 fn rejects_writes_beyond_the_mailbox_capacity() {
     const BEYOND: usize = 44;
-    System::new().block_on(async {
-        let arbiter = Arbiter::new();
-        let Fixture { repositories, .. } = &fixture(&arbiter).await;
+    with_repositories(Arbiter::new, async |repositories, arbiter| {
         let name = &name(0);
         let writes = (0..REPOSITORY_MAILBOX + BEYOND).map(|number| {
             let delete = command::DeleteTag {
@@ -111,16 +96,14 @@ fn rejects_writes_beyond_the_mailbox_capacity() {
 
 #[test]
 fn idle_actor_stops() {
-    System::new().block_on(async {
-        // The paused clock advances automatically whenever the runtime is idle.
-        let arbiter = Arbiter::with_tokio_rt(|| {
-            let paused = Builder::new_current_thread()
-                .enable_all()
-                .start_paused(true)
-                .build();
-            paused.expect("the system gives a runtime")
-        });
-        let Fixture { repositories, .. } = &fixture(&arbiter).await;
+    // The paused clock advances automatically whenever the runtime is idle.
+    let paused = || {
+        let mut builder = Builder::new_current_thread();
+        let runtime = builder.enable_all().start_paused(true).build();
+        runtime.expect("the system gives a runtime")
+    };
+    let arbiter = || Arbiter::with_tokio_rt(paused);
+    with_repositories(arbiter, async |repositories, _| {
         let mailbox = repositories.mailbox(&name(0)).expect("there is room");
         until("it ends", async || !mailbox.is_open()).await;
     });
