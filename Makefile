@@ -87,6 +87,12 @@ manual: ## Build the manual as a site with search in dist/manual, and check its 
 
 ##@ Checks
 
+# With their files in memory, nodes need a quarter less CPU time. A container's /dev/shm is too small.
+memory = $(shell findmnt -nbo avail,options /dev/shm | awk '$$1 > 4e9 && $$2 !~ /noexec/ { print "/dev/shm"; exit }')
+test slowest: export TMPDIR ?= $(or $(memory),/tmp)
+# In memory, reserving space takes as long as writing it.
+test slowest: export ROADSTEAD_SPARE_BYTES = 4096
+
 test: export RUST_TEST_THREADS = $(THREADS)
 test: ## Run all tests except the slow suites (CRATE=name, SUITE=name, ONLY=filter, OPT_LEVEL=0..3, THREADS=n)
 	@deploy/setup test

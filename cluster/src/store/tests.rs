@@ -2,6 +2,7 @@
 //! tests.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -223,17 +224,24 @@ fn the_writer_sees_every_write_and_every_installed_snapshot() {
 fn checkpoint_is_consistent_during_concurrent_writes() {
     let (_directory, state, (_, membership)) = opened();
     let tables = [Table::Repositories, Table::Unheld];
+    let written = AtomicU64::new(0);
     let write = |index: u64| {
         let log_id = decode_log_id(&raft::LogId { term: 1, index });
         let row = index.to_be_bytes().repeat(100);
         let rows = tables.map(|table| ((table, vec![0]), Some(row.clone())));
         let applied = (Some(log_id), membership.clone());
         state.write(rows.into(), &applied).unwrap();
+        written.store(index, Ordering::Release);
     };
     let check = || {
         let copies = tempfile::tempdir().unwrap();
         let mut former = 0;
         for number in 0..20 {
+            // On a busy machine, the writer may not have run since the last checkpoint.
+            let deadline = Instant::now() + Duration::from_secs(60);
+            while written.load(Ordering::Acquire) <= former && Instant::now() < deadline {
+                thread::yield_now();
+            }
             let copy = copies.path().join(number.to_string());
             let (position, _) = state.checkpoint(&copy).unwrap();
             let index = position.map_or(0, |log_id| log_id.index);

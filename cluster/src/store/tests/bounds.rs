@@ -36,13 +36,14 @@ const ROWS_PER_WRITE: u64 = 200;
 /// Returns incompressible bytes.
 fn row(seed: u64) -> Vec<u8> {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-    let words = (0..ROW_BYTES / 8).flat_map(|_| {
+    let mut row = vec![0; ROW_BYTES];
+    for word in row.as_chunks_mut().0 {
         state ^= state << 13;
         state ^= state >> 7;
         state ^= state << 17;
-        state.to_be_bytes()
-    });
-    words.collect()
+        *word = state.to_be_bytes();
+    }
+    row
 }
 
 /// Returns an integer property of each table.

@@ -233,3 +233,6 @@ fn cose_header<'a>(headers: &'a Header, label: &Label) -> Option<&'a Cbor> {
         .iter()
         .find_map(|(found, value)| (found == label).then_some(value))
 }
+
+#[cfg(test)]
+mod tests;

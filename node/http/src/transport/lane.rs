@@ -363,7 +363,9 @@ mod tests {
 
     #[test]
     fn loaded_range_is_in_the_page_cache() {
-        let mut file = tempfile::tempfile().unwrap();
+        // The temporary directory may be in memory.
+        let program = std::env::current_exe().unwrap();
+        let mut file = tempfile::tempfile_in(program.parent().unwrap()).unwrap();
         file.write_all(&vec![7; 3 * FILE_READ_BYTES]).unwrap();
         let part = 5..(3 * FILE_READ_BYTES as u64);
         load(&file, part.clone());

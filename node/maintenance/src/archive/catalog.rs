@@ -26,6 +26,15 @@ pub struct Catalog {
 impl Catalog {
     #[boxed]
     pub async fn load(store: &dyn BlobStore, cluster_id: Uuid) -> Result<Self, Error> {
+        let catalog = Self::list(store, cluster_id).await?;
+        if catalog.bases.last().map(|base| base.timeline) == catalog.newest {
+            return Ok(catalog);
+        }
+        // A listing is not atomic, so it can miss the base of a timeline that is confirmed meanwhile.
+        Self::list(store, cluster_id).await
+    }
+
+    async fn list(store: &dyn BlobStore, cluster_id: Uuid) -> Result<Self, Error> {
         let mut objects = Vec::new();
         for object in list(store, ARCHIVE_INDEX_PREFIX).await? {
             if let Some(timeline) = Timeline::of(&object.key).map(|parsed| parsed.0) {
@@ -180,7 +189,11 @@ pub(crate) async fn list(store: &dyn BlobStore, prefix: &str) -> Result<Vec<Obje
 
 #[cfg(test)]
 mod tests {
-    use roadstead_storage::{Memory, ObjectKey};
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use roadstead_storage::faulty::{Fault, Plan};
+    use roadstead_storage::{Action, Faulty, Memory, ObjectKey};
 
     use super::*;
 
@@ -208,6 +221,24 @@ mod tests {
         assert_eq!(catalog.end(&store).await.unwrap(), Some((timeline(1), 5)));
         let catalog = add(&store, timeline(2).segment_key(9, 12, "c")).await;
         assert_eq!(catalog.end(&store).await.unwrap(), Some((timeline(2), 12)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_timeline_that_is_confirmed_during_the_listing_has_its_base() {
+        let memory = Arc::new(Memory::new());
+        let base = timeline(1).base_key(5, 0).unwrap();
+        let mut writer = memory.create(&base).await.unwrap();
+        writer.write("x".into()).await.unwrap();
+        // The first listing finds the unfinished base, and the second one looks for segments.
+        let plan = Plan::none().on(Action::List, 2, Fault::Delay(Duration::from_secs(1)));
+        let store = Faulty::new(memory.clone(), plan);
+        let confirm = async {
+            writer.finish().await.unwrap();
+            add(&memory, timeline(1).segment_key(5, 6, "c")).await;
+        };
+        let (catalog, ()) = tokio::join!(biased; Catalog::load(&store, Uuid::nil()), confirm);
+        let end = catalog.unwrap().end(&store).await.unwrap();
+        assert_eq!(end, Some((timeline(1), 6)));
     }
 
     #[tokio::test]

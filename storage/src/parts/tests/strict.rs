@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
+use md5::{Digest, Md5};
+
 use super::*;
 use crate::mutex::lock;
 
@@ -60,10 +62,7 @@ impl Strict {
 }
 
 fn tag_of(bytes: &Bytes) -> String {
-    let sum = bytes
-        .iter()
-        .fold(0_u64, |sum, byte| sum.rotate_left(5) ^ u64::from(*byte));
-    format!("{sum:x}-{}", bytes.len())
+    format!("{:x}", u128::from_be_bytes(Md5::digest(bytes).into()))
 }
 
 #[async_trait]

@@ -1,8 +1,8 @@
 //! `roadstead accounts`.
 
-use std::time::Duration;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::time::Duration;
 
 use roadstead_tests::cli::CliOutput;
 use roadstead_tests::wait::{LONG, until};
@@ -14,9 +14,7 @@ use super::fixture::{
 };
 use crate::access::auth::fixture as auth;
 use crate::access::auth::fixture::{PASSWORD, basic, robot};
-use crate::exchange::mirror::scenario::{
-    attach, connect, pull, settle, sign, signers, site, tags,
-};
+use crate::exchange::mirror::scenario::{attach, connect, pull, settle, sign, signers, site, tags};
 
 fn export(site: &Registry, name: &str) -> String {
     let file = site.directory().join(name).display().to_string();

@@ -1,7 +1,7 @@
 //! Who has access, and would this request succeed?
 
-use std::time::Duration;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use roadstead_tests::{Registry, Setup};
 use serde_json::{Value, json};
