@@ -231,7 +231,7 @@ mod tests {
         writer.write("x".into()).await.unwrap();
         // The first listing finds the unfinished base, and the second one looks for segments.
         let plan = Plan::none().on(Action::List, 2, Fault::Delay(Duration::from_secs(1)));
-        let store = Faulty::new(memory.clone(), plan);
+        let store = Faulty::new(Arc::<Memory>::clone(&memory), plan);
         let confirm = async {
             writer.finish().await.unwrap();
             add(&memory, timeline(1).segment_key(5, 6, "c")).await;
