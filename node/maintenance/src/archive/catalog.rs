@@ -226,19 +226,18 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_timeline_that_is_confirmed_during_the_listing_has_its_base() {
         let memory = Arc::new(Memory::new());
-        let base = timeline(1).base_key(5, 0).unwrap();
-        let mut writer = memory.create(&base).await.unwrap();
-        writer.write("x".into()).await.unwrap();
-        // The first listing finds the unfinished base, and the second one looks for segments.
-        let plan = Plan::none().on(Action::List, 2, Fault::Delay(Duration::from_secs(1)));
+        // The first listing finds only the head, as if it had passed the base too early.
+        add(&memory, timeline(1).head_key()).await;
+        let plan = Plan::none().on(Action::List, 1, Fault::Delay(Duration::from_secs(2)));
         let store = Faulty::new(Arc::<Memory>::clone(&memory), plan);
-        let confirm = async {
-            writer.finish().await.unwrap();
-            add(&memory, timeline(1).segment_key(5, 6, "c")).await;
+        let finish = async {
+            tokio::time::advance(Duration::from_secs(1)).await;
+            add(&memory, timeline(1).base_key(5, 0)).await;
         };
-        let (catalog, ()) = tokio::join!(biased; Catalog::load(&store, Uuid::nil()), confirm);
+        let (catalog, ()) = tokio::join!(biased; Catalog::load(&store, Uuid::nil()), finish);
+        assert_eq!(store.injected(), 1);
         let end = catalog.unwrap().end(&store).await.unwrap();
-        assert_eq!(end, Some((timeline(1), 6)));
+        assert_eq!(end, Some((timeline(1), 5)));
     }
 
     #[tokio::test]

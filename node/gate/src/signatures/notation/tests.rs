@@ -51,7 +51,8 @@ impl Default for Signing {
 impl Signing {
     /// Signs an image, and verifies the signature with a rule that trusts the root.
     fn verify(self) -> Result<ValidUntil, Rejection> {
-        let [root_key, leaf_key, other_key] = [(); 3].map(|()| KeyPair::generate().unwrap());
+        let generate = |()| KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
+        let [root_key, leaf_key, other_key] = [(); 3].map(generate);
         let root = self.root.self_signed(&root_key).unwrap();
         let issuer = Issuer::new(self.root, root_key);
         let leaf = self.leaf.signed_by(&leaf_key, &issuer).unwrap();
